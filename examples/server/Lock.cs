@@ -82,11 +82,11 @@ public sealed class Lease
         string name, int ttlSeconds, int waitSeconds, Func<Lease, Task> work, string? label = null)
     {
         var lease = new Lease(name, ttlSeconds * 1000L, new());
-        var keeper = Task.CompletedTask;
+        var renewer = Task.CompletedTask;
         try
         {
             await lease.Acquire(waitSeconds * 1000L, label);
-            keeper = Task.Run(lease.Keep);
+            renewer = Task.Run(lease.Keep);
             lease.Check();
             await work(lease);
             lease.Check();
@@ -97,9 +97,9 @@ public sealed class Lease
         }
         finally
         {
-            // This stops the keeper, and work that has outlived the block.
+            // This stops the renewer, and work that has outlived the block.
             _ = lease.lost.CancelAsync();
-            await keeper;
+            await renewer;
             // Also after a failed acquire: a request without an answer may have been granted.
             try { await lease.Call("release", [], Now + CallMs, Now, default); }
             catch (LockException) { /* The TTL frees the lock. */ }
@@ -109,7 +109,7 @@ public sealed class Lease
     /// <summary>Throws LockLostException if the lock is lost or released.</summary>
     public void Check()
     {
-        // It reads the clock itself: after a pause of the process, it may run before the keeper.
+        // The check reads the clock itself: after a pause of the process, it may run before the renewer.
         if (Now >= grant.StopAt) Lose("no renewal in time");
         if (lost.IsCancellationRequested) throw new LockLostException("the lock is lost");
     }
@@ -134,7 +134,7 @@ public sealed class Lease
                 if (Now >= sendAt)
                 {
                     copies.Add(Post(server++, path, body.ToJsonString(), Math.Max(Now, due) + CopyMs, over.Token));
-                    // At a fixed rate, a balancer that takes turns could send every copy to the same server.
+                    // At a fixed rate, a round-robin balancer could send every copy to the same server.
                     sendAt = Math.Max(due + 1000, Now + Random.Shared.Next(500, 1000));
                 }
                 var silence = Task.Delay(Until(Math.Min(sendAt, deadline)), over.Token);

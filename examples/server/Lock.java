@@ -122,11 +122,11 @@ public final class Lock {
     /** Holds the lock with a label, which others see beside the host and the process id. */
     public static void with(String name, String label, long ttlSeconds, long waitSeconds, Work work) throws Exception {
         var lock = new Lock(name, ttlSeconds * 1000);
-        var keeper = new Thread(lock::keep, "keeper of " + name);
-        keeper.setDaemon(true);
+        var renewer = new Thread(lock::keep, "renewer of " + name);
+        renewer.setDaemon(true);
         try {
             lock.acquire(waitSeconds * 1000, label);
-            keeper.start();
+            renewer.start();
             lock.check();
             work.run(lock);
             lock.check();
@@ -137,9 +137,9 @@ public final class Lock {
         } finally {
             // This stops work that has outlived the block.
             lock.lost.complete("the lock is released");
-            keeper.interrupt();
+            renewer.interrupt();
             // Also after a failed acquire: a request without an answer may have been granted.
-            lock.release(keeper);
+            lock.release(renewer);
         }
     }
 
@@ -150,7 +150,7 @@ public final class Lock {
 
     /** Throws {@link LockLostException} if the lock is lost or released. */
     public void check() throws LockException {
-        // It reads the clock itself: after a pause of the process, it may run before the keeper.
+        // The check reads the clock itself: after a pause of the process, it may run before the renewer.
         if (now() >= grant.stopAt()) lose("no renewal in time");
         if (lost.isDone()) throw new LockLostException("the lock is lost");
     }
@@ -170,7 +170,7 @@ public final class Lock {
             for (long sendAt = now(); now() < deadline; ) {
                 if (now() >= sendAt) {
                     copies.add(post(server++, path, body, msUntil(due) + COPY_MS, answers));
-                    // At a fixed rate, a balancer that takes turns could send every copy to the same server.
+                    // At a fixed rate, a round-robin balancer could send every copy to the same server.
                     sendAt = Math.max(due + 1000, now() + ThreadLocalRandom.current().nextLong(500, 1000));
                 }
                 var answer = answers.poll(msUntil(Math.min(sendAt, deadline)), MILLISECONDS);
@@ -229,11 +229,11 @@ public final class Lock {
         }
     }
 
-    private void release(Thread keeper) {
+    private void release(Thread renewer) {
         // Work that was interrupted releases too.
         var interrupted = Thread.interrupted();
         try {
-            keeper.join();
+            renewer.join();
             call("release", "", now() + CALL_MS, now());
         } catch (LockException error) {
             // The TTL frees the lock.

@@ -180,7 +180,7 @@ while tick && ((now < deadline)); do
     connect hold "$fields$within,\"wait\":\"$((wait_end > now ? wait_end - now : 0))ms\"" \
       --speed-time $((${#within} ? 10 : 0))
     # Without an answer, a copy follows.
-    # At a fixed rate, a balancer that takes turns could send every copy to the same server.
+    # At a fixed rate, a round-robin balancer could send every copy to the same server.
     due=$((now + 500 + RANDOM % 500))
     ((wait_end < now)) || if [[ $within ]]; then due=$((due + 1500)); else due=$((wait_end + 1000)); fi
   fi

@@ -146,7 +146,7 @@ type Lease struct {
 func (l *Lease) Check() error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	// It reads the clock itself: after a pause of the process, it may run before the keeper.
+	// The check reads the clock itself: after a pause of the process, it may run before the renewer.
 	if !time.Now().Before(l.grant.stopAt) {
 		l.lose("no renewal in time")
 	}
@@ -178,7 +178,7 @@ func (l *Lease) call(ctx context.Context, path string, more fields, deadline, du
 				case <-ctx.Done():
 				}
 			}(answer{server: server, sent: time.Now()})
-			// At a fixed rate, a balancer that takes turns could send every copy to the same server.
+			// At a fixed rate, a round-robin balancer could send every copy to the same server.
 			server, sendAt = server+1, time.Now().Add(randomMs(500, 1000))
 			if first := due.Add(time.Second); first.After(sendAt) {
 				sendAt = first
@@ -291,17 +291,17 @@ func WithLabeledLock(ctx context.Context, name, label string, ttl, wait time.Dur
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	l := &Lease{name: name, ttl: ttl, urls: urls, cancelWork: cancel, grant: grant{Owner: hex.EncodeToString(id[:])}}
-	// The keeper has its own context: cancelled work needs the lock until it has returned.
+	// The renewer has its own context: cancelled work needs the lock until it has returned.
 	keeping, stop := context.WithCancel(context.Background())
-	var keeper sync.WaitGroup
+	var renewer sync.WaitGroup
 	defer func() {
-		// This stops the keeper, and work that has outlived its function.
+		// This stops the renewer, and work that has outlived its function.
 		l.mutex.Lock()
 		l.loss = ErrLost
 		l.mutex.Unlock()
 		cancel()
 		stop()
-		keeper.Wait()
+		renewer.Wait()
 		// Also after a failed acquire: a request without an answer may have been granted.
 		// If this fails, the TTL frees the lock.
 		_, _ = l.call(context.Background(), "release", fields{}, time.Now().Add(callLimit), time.Now())
@@ -309,8 +309,8 @@ func WithLabeledLock(ctx context.Context, name, label string, ttl, wait time.Dur
 	if err := l.acquire(ctx, wait, label); err != nil {
 		return err
 	}
-	keeper.Add(1)
-	go func() { defer keeper.Done(); l.keep(keeping) }()
+	renewer.Add(1)
+	go func() { defer renewer.Done(); l.keep(keeping) }()
 	if err = l.Check(); err == nil {
 		err = work(ctx, l)
 	}

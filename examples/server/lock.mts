@@ -99,7 +99,7 @@ export async function withLock<T>(
   let preferred = 0;
 
   function check(): void {
-    // It reads the clock itself: after a pause or a blocked event loop, it runs before the keeper.
+    // The check reads the clock itself: after a pause or a blocked event loop, it runs before the renewer.
     if (now() >= grant.stopAt) lose("no renewal in time");
     lost.signal.throwIfAborted();
   }
@@ -120,7 +120,7 @@ export async function withLock<T>(
         if (now() >= sendAt) {
           const url = `${urls[server % urls.length]}/v1/${path}`;
           copies.set(server, post(server, url, body, msUntil(due) + COPY_MS, stop.signal));
-          // At a fixed rate, a balancer that takes turns could send every copy to the same server.
+          // At a fixed rate, a round-robin balancer could send every copy to the same server.
           [server, sendAt] = [server + 1, Math.max(due + 1000, now() + 500 + Math.random() * 500)];
         }
         const silence = sleep(msUntil(Math.min(sendAt, deadline)), null, { signal: stop.signal });
@@ -190,7 +190,7 @@ export async function withLock<T>(
     if (error instanceof Error && error.name === "AbortError") lost.signal.throwIfAborted();
     throw error;
   } finally {
-    // This stops the keeper, and work that has outlived the block.
+    // This stops the renewer, and work that has outlived the block.
     lost.abort(new LockLostError("the lock is released"));
     // Also after a failed acquire: a request without an answer may have been granted.
     // If this fails, the TTL frees the lock.

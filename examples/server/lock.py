@@ -109,7 +109,7 @@ class Lease:
         self._servers, self._server = servers(), 0
 
     def check(self) -> None:
-        # It reads the clock itself: after a pause of the process, it may run before the keeper.
+        # The check reads the clock itself: after a pause of the process, it may run before the renewer.
         if time.monotonic() >= self._stop_at:
             self._lose("no renewal in time")
         if self.lost.is_set():
@@ -130,7 +130,7 @@ class Lease:
                 url = f"{self._servers[server % len(self._servers)]}/v1/{path}"
                 limit = max(0, due - now) + COPY_SECONDS
                 threading.Thread(target=post, args=(server, url, body, limit, answers), daemon=True).start()
-                # At a fixed rate, a balancer that takes turns could send every copy to the same server.
+                # At a fixed rate, a round-robin balancer could send every copy to the same server.
                 server, send_at = server + 1, max(due + 1, now + random.uniform(0.5, 1))
             with suppress(queue.Empty):
                 answer = answers.get(timeout=min(send_at, deadline) - now)
@@ -194,7 +194,7 @@ def lock(name: str, ttl: int = 30, wait: int = 60, label: str | None = None) -> 
         yield lease
         lease.check()
     finally:
-        # This stops the keeper, and work that has outlived the block.
+        # This stops the renewer, and work that has outlived the block.
         lease.lost.set()
         # Also after a failed acquire: a request without an answer may have been granted.
         # If this fails, the TTL frees the lock.

@@ -37,7 +37,7 @@ use crate::{
 pub(crate) struct Access {
     /// `None`: everybody has all rights.
     listed: Option<Listed>,
-    /// Whether only its address protects the server.
+    /// Whether the server has no protection but its loopback address.
     is_for_this_machine: bool,
 }
 
@@ -124,7 +124,7 @@ pub(crate) enum Right {
 pub(crate) struct Client {
     pub(crate) name: Arc<str>,
     pub(crate) rights: Vec<Right>,
-    /// Sorted, and none begins with another.
+    /// The prefixes are sorted, and none begins with another.
     pub(crate) prefixes: Vec<String>,
 }
 
@@ -182,7 +182,7 @@ impl Client {
     }
 }
 
-/// In hexadecimal digits. The time of a comparison tells nothing about the bearer token itself.
+/// The SHA-256 of a bearer token, in hexadecimal digits. The time to compare hashes tells nothing about the token.
 type Hash = String;
 
 fn hash(bearer: &str) -> Hash {
@@ -222,7 +222,7 @@ impl Clients {
         })
     }
 
-    /// An error has the byte at which it is.
+    /// An error comes with its byte offset in the text.
     fn parse(text: &str) -> Result<Self, (usize, String)> {
         let file: File = toml::from_str(text).map_err(|error| {
             (error.span().map_or(0, |span| span.start), error.message().to_owned())
@@ -275,7 +275,7 @@ fn checked_hash(text: &str) -> Result<Hash, String> {
     }
 }
 
-/// Its DNS names and URIs, and then its common names. TLS has verified the certificate.
+/// The DNS names and URIs of a certificate that TLS has verified, and then its common names.
 pub(crate) fn certificate_names(der: &[u8]) -> Vec<String> {
     let Ok(Certificate { tbs_certificate: signed, .. }) = Certificate::from_der(der) else {
         return Vec::new();
@@ -302,7 +302,7 @@ fn authority(request: &Parts) -> Option<&str> {
     request.uri.authority().map(Authority::as_str).or_else(|| header(request, HOST.as_str()))
 }
 
-/// Other programs send neither of these headers. `Origin` is for browsers and addresses without `Sec-Fetch-Site`.
+/// Refuses a request of another web site. Only browsers send these headers. `Origin` decides if `Sec-Fetch-Site` is missing.
 fn check_site(request: &Parts) -> Result<(), Problem> {
     let is_own = match (header(request, "sec-fetch-site"), header(request, ORIGIN.as_str())) {
         (Some(site), _) => matches!(site, "same-origin" | "none"),

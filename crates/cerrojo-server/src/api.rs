@@ -1,6 +1,6 @@
 //! The paths of the server, and the checks that each request passes first.
 //!
-//! `listener.rs` accepts the connection, and calls [`Door::answer`] for each request. That checks the origin, the credentials and
+//! `listener.rs` accepts the connection, and calls [`Api::answer`] for each request. That checks the origin, the credentials and
 //! the limits, routes the request to a handler in `api/`, and writes the log line. The handler calls the store. Each change runs
 //! to its end in a task of its own: a release on etcd has two steps, and a client that goes must not stop it between them.
 
@@ -45,7 +45,7 @@ use crate::{
 
 pub(crate) const HEAD_BYTES_MAX: u16 = 32 * 1024;
 
-/// A handler that takes a `Caller` runs only for a path that [`report`] knows, and that the door has checked.
+/// A handler that takes a `Caller` runs only for a path that [`Report::new`] knows, and after [`Api::admit`].
 fn router(state: Arc<State>) -> Router {
     Router::new()
         .route("/v1/acquire", post(acquire::acquire))
@@ -84,7 +84,7 @@ async fn unknown_path(body: Body) -> Response {
 
 /// Answers the requests of all connections.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct Api {
     pub(crate) state: Arc<State>,
     router: Router,
 }
@@ -101,7 +101,7 @@ impl Drop for Reporting {
     }
 }
 
-impl Door {
+impl Api {
     pub(crate) fn new(state: Arc<State>) -> Self {
         Self { router: router(Arc::clone(&state)), state }
     }
@@ -220,7 +220,7 @@ fn check_head(head: &Parts) -> Result<(), Problem> {
     Ok(())
 }
 
-/// As RFC 9112 demands in section 3.2.
+/// Whether the header `Host` is as RFC 9112 demands in section 3.2.
 fn has_host(head: &Parts) -> bool {
     let mut hosts = head.headers.get_all(HOST).iter().map(|host| host.as_bytes());
     match (hosts.next(), hosts.next()) {

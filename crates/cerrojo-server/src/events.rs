@@ -64,7 +64,7 @@ impl Events {
         (self.sender.subscribe(), self.is_ready.subscribe())
     }
 
-    /// `owner` has eight digits.
+    /// Notes a change before the store is asked for it. `owner` has eight digits.
     pub(crate) fn expect(&self, name: &LockName, owner: String, change: Change) -> Expectation<'_> {
         let key = (name.clone(), owner);
         self.inner.lock().expected.insert(key.clone(), Some(change));
@@ -77,7 +77,7 @@ impl Events {
         }
     }
 
-    /// Never ends.
+    /// Lists the store whenever somebody listens. Never returns.
     pub(crate) async fn watch_store(&self, store: &Store) {
         loop {
             self.wanted.notified().await;
@@ -86,7 +86,7 @@ impl Events {
                 if let Ok(listing) = Listing::of_all(store).await {
                     self.end_listing(listing);
                 }
-                // A large store is busy with this for a tenth of the time at most.
+                // Listings keep a large store busy for a tenth of the time at most.
                 clock::sleep(LISTING_PAUSE.max(Instant::now().since(start) * 9)).await;
             }
         }
@@ -111,7 +111,7 @@ impl Events {
 }
 
 impl Expectation<'_> {
-    /// The store has done it. `holder` is called only if somebody listens.
+    /// Reports that the store has made the change. `holder` is called only if somebody listens.
     pub(crate) fn done(self, holder: impl FnOnce() -> HolderInfo) {
         let mut inner = self.events.inner.lock();
         let Inner { view: Some(view), expected } = &mut *inner else { return };

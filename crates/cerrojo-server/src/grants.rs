@@ -42,7 +42,7 @@ struct Entry {
 #[derive(Debug)]
 pub(crate) struct KeptLease {
     pub(crate) lease: Delegated,
-    /// Has changed if the lease is from a connection to the store that was replaced.
+    /// Reports a change if the lease's connection to the store has been replaced.
     pub(crate) lockers: watch::Receiver<AnyLocker>,
 }
 
@@ -121,7 +121,7 @@ impl Grants {
         self.table.lock().entry(name, owner)?.lease.take()
     }
 
-    /// These holders have released the lock, or it was freed.
+    /// Forgets holders that have released the lock or were removed, and ends their holds.
     pub(crate) fn remove(&self, name: &LockName, is_holder: impl Fn(OwnerId) -> bool) {
         self.table.lock().retain_of(name, |entry| {
             let is_gone = is_holder(entry.owner);
@@ -132,7 +132,7 @@ impl Grants {
         });
     }
 
-    /// These holders were broken, and stay for now.
+    /// Ends the holds of broken holders. Their leases still count until they end.
     pub(crate) fn mark_broken(&self, name: &LockName, is_holder: impl Fn(OwnerId) -> bool) {
         let table = self.table.lock();
         let entries = table.0.get(name).into_iter().flatten();

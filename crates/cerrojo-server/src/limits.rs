@@ -67,7 +67,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// For a wait that ends another one at once, and so passes no limit.
+    /// Counts a wait without checking the limit, because it replaces another wait at once.
     pub(crate) fn replacing_wait(&self) -> Option<Counted> {
         self.waits.take(u32::MAX)
     }
@@ -109,7 +109,7 @@ pub(crate) struct Limiter {
 #[derive(Debug)]
 struct Known {
     usage: Arc<Usage>,
-    /// Since the last sweep.
+    /// Whether the client has sent a request since the last sweep.
     was_used: bool,
 }
 
@@ -169,7 +169,7 @@ impl Limiter {
         Reached { label: "requests", what: "open requests", option: "--requests-max", max }
     }
 
-    /// Also says whether the connection is one of the reserve. `None`: there is no room at all.
+    /// Counts a new connection, and says whether it is one of the reserve. `None`: there is no room at all.
     pub(crate) fn connection(&self) -> Option<(Counted, bool)> {
         let max = self.limits.connections_max.get();
         let counted = self.connections.take(max)?;
@@ -181,7 +181,8 @@ impl Limiter {
         self.connections.get() > max - self.reserved_connections().div_ceil(2)
     }
 
-    /// A proxy gives a free connection to any client, so a request's own connection does not tell this.
+    /// Whether the open requests need reserved connections. A request's own connection does not show this, because a proxy gives
+    /// a free connection to any client.
     pub(crate) fn do_requests_use_reserve(&self) -> bool {
         let unreserved = self.limits.connections_max.get() - self.reserved_connections();
         // With HTTP/2, many requests share a connection.

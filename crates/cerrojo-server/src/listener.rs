@@ -40,7 +40,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{
     access::certificate_names,
-    api::{Door, HEAD_BYTES_MAX},
+    api::{Api, HEAD_BYTES_MAX},
     files::{self, Contents},
     limits::{Count, Counted, RESERVE},
     meters,
@@ -90,9 +90,9 @@ impl Listener {
         format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.address)
     }
 
-    /// Never ends.
-    pub(crate) async fn serve(&self, door: Door) {
-        let http = Arc::new(Http::new(door));
+    /// Accepts connections, and reloads the TLS files. Never returns.
+    pub(crate) async fn serve(&self, api: Api) {
+        let http = Arc::new(Http::new(api));
         match &self.tls {
             Some(tls) => drop(tokio::join!(self.accept_forever(&http), tls.watch_files())),
             None => self.accept_forever(&http).await,
@@ -116,7 +116,7 @@ impl Listener {
         }
     }
 
-    /// A TLS handshake would cost what the limit is there to save.
+    /// Refuses a connection past the limit. With TLS it gets no answer: the handshake would cost what the limit is there to save.
     fn refuse(&self, stream: TcpStream) {
         meters::refused("connections");
         if let Some(counted) = self.refusals.take(REFUSALS_MAX).filter(|_| self.tls.is_none()) {
@@ -141,14 +141,15 @@ async fn answer_refusal(mut stream: TcpStream, max: u32, _counted: Counted) -> i
 
 /// What all connections share.
 struct Http {
-    door: Door,
+    api: Api,
     builder: Builder<TokioExecutor>,
 }
 
 impl Http {
-    fn new(door: Door) -> Self {
-        // More than may be open: a renewal must not queue behind waiters, and a refusal is an answer.
-        let streams = door.state.limiter.limits.requests_max.get().saturating_add(2 * RESERVE);
+    fn new(api: Api) -> Self {
+        // Allow more streams than open requests: a renewal must not queue behind waiters, and a request past the limit must get
+        // its 429.
+        let streams = api.state.limiter.limits.requests_max.get().saturating_add(2 * RESERVE);
         let mut builder = Builder::new(TokioExecutor::new());
         builder.http1().max_buf_size(HEAD_BYTES_MAX.into()).header_read_timeout(None);
         builder
@@ -158,11 +159,11 @@ impl Http {
             .max_header_list_size(HEAD_BYTES_MAX.into())
             .initial_connection_window_size(WINDOW_BYTES)
             .initial_stream_window_size(WINDOW_BYTES / 4);
-        Self { door, builder }
+        Self { api, builder }
     }
 
     fn state(&self) -> &State {
-        &self.door.state
+        &self.api.state
     }
 }
 
@@ -207,14 +208,14 @@ impl Connection {
     }
 
     async fn serve_stream(&self, stream: Box<dyn Stream>, peer: Arc<Peer>) {
-        let Http { door, builder } = &*self.http;
+        let Http { api, builder } = &*self.http;
         // A connection of the reserve is closed after one request: the next renewal needs its place.
         let is_used = self.is_of_reserve.then(|| Box::new(Notify::new()));
         let service = service_fn(|request: Request<Incoming>| {
             is_used.iter().for_each(|is_used| is_used.notify_one());
             // A quick answer is written before the shutdown below, and a proxy would use the connection again.
             let says_close = is_used.is_some() && request.version() < Version::HTTP_2;
-            door.answer(&peer, request.map(Body::new)).map(move |mut response| {
+            api.answer(&peer, request.map(Body::new)).map(move |mut response| {
                 if says_close {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }

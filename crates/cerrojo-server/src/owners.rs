@@ -37,7 +37,7 @@ use crate::{
 /// Two requests of one series compute the same deadline within this, unless the client has changed it.
 const SAME_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Sorted, so that the first digits of an id find its request.
+/// The open requests by owner id. They are sorted, so that the first digits of an id find its request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Owners(Arc<Mutex<BTreeMap<u128, Arc<Open>>>>);
 
@@ -48,7 +48,7 @@ struct Open {
     /// A bit for each [`Signal`] that was given.
     signals: AtomicU8,
     signalled: Notify,
-    /// What it leaves to the request that replaces it.
+    /// The wait that this request leaves to the request that replaces it.
     wait: Mutex<Option<Box<Wait>>>,
 }
 
@@ -88,7 +88,7 @@ impl Open {
 
 /// An open request's right to act for its owner.
 #[derive(Debug)]
-pub(crate) struct Turn {
+pub(crate) struct Claim {
     owners: Owners,
     owner: OwnerId,
     open: Arc<Open>,
@@ -100,23 +100,24 @@ fn key(owner: OwnerId) -> u128 {
 
 impl Owners {
     /// Ends the owner's earlier request, and waits for that. Also returns its wait, if that goes on.
-    pub(crate) async fn turn(
+    pub(crate) async fn claim(
         &self,
         name: &LockName,
         owner: OwnerId,
         identity: Arc<Identity>,
-    ) -> Result<(Turn, Option<Box<Wait>>), Problem> {
+    ) -> Result<(Claim, Option<Box<Wait>>), Problem> {
         let (signals, signalled, wait) = Default::default();
         let open = Arc::new(Open { name: name.clone(), identity, signals, signalled, wait });
         let earlier = self.replace(owner, &open)?;
-        let turn = Turn { owners: self.clone(), owner, open };
-        let Some(earlier) = earlier else { return Ok((turn, None)) };
+        let claim = Claim { owners: self.clone(), owner, open };
+        let Some(earlier) = earlier else { return Ok((claim, None)) };
         earlier.give(Signal::Replaced);
         earlier.wait_for(&[Signal::Ended]).await;
-        Ok((turn, earlier.wait.lock().take()))
+        Ok((claim, earlier.wait.lock().take()))
     }
 
-    /// Stores tell their waiters apart by the owner id alone.
+    /// Registers a request, and returns the earlier one. An owner may wait for only one name: stores tell waiters apart by owner
+    /// id.
     fn replace(&self, owner: OwnerId, open: &Arc<Open>) -> Result<Option<Arc<Open>>, Problem> {
         let mut all = self.0.lock();
         if all.get(&key(owner)).is_some_and(|earlier| earlier.name != open.name) {
@@ -151,7 +152,7 @@ impl Owners {
     }
 }
 
-impl Turn {
+impl Claim {
     pub(crate) fn owner(&self) -> OwnerId {
         self.owner
     }
@@ -169,7 +170,7 @@ impl Turn {
         self.open.wait_for(&[Signal::Replaced]).await;
     }
 
-    /// Only for a request that is replaced.
+    /// Leaves the wait to the request that has replaced this one.
     pub(crate) fn hand_on(self, wait: Box<Wait>) {
         *self.open.wait.lock() = Some(wait);
     }
@@ -179,7 +180,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for Claim {
     fn drop(&mut self) {
         let mut all = self.owners.0.lock();
         if all.get(&key(self.owner)).is_some_and(|open| Arc::ptr_eq(open, &self.open)) {
@@ -230,7 +231,7 @@ impl Future for Answer {
 #[derive(Clone, Debug)]
 pub(crate) struct Series {
     pub(crate) presence: Presence,
-    /// Only a request that follows an answer of this wait can know it.
+    /// A random id. Only a client that has read an answer of this wait can know it.
     id: OwnerId,
 }
 
@@ -261,7 +262,7 @@ impl Wait {
         let locker = lockers.borrow().clone();
         let (asking, asked) = (locker.clone(), request.clone());
         let own = Box::pin(async move { asking.acquire_for(asked, origin).await });
-        // One that has not asked the store yet is dropped, so that quick retries build no chain.
+        // An earlier wait that has not asked the store yet is dropped, so that quick retries build no chain.
         let earlier = earlier
             .map(|mut it| it.answer.earlier.take().unwrap_or_else(|| Box::pin(it.step_aside())));
         let (started, answer) = (Instant::now(), Answer { earlier, own });
@@ -278,7 +279,8 @@ impl Wait {
     /// A request in between may have gone to another server, which then has the place and hears the store's news. `resume`
     /// proves that none has. A call that is under way takes the place back by itself.
     ///
-    /// No other deadline starts that call again: the copy of a late request has that request's `wait`, and so a later one.
+    /// A changed deadline does not restart a call that is under way. The copy of a late request repeats its `wait`, and so always
+    /// has a later deadline.
     pub(crate) fn goes_on_for(&self, next: &Request, resume: Option<&str>) -> bool {
         let Some(series) = &self.series else { return false };
         let is_queued = series.presence.is_queued();
@@ -306,7 +308,8 @@ impl Wait {
         own.has_passed() && other.instant().since(own.instant()) >= SAME_DEADLINE
     }
 
-    /// A grant is left in the store, where the next wait finds it. An error: an operator has removed the waiter.
+    /// Ends this wait, and leaves its place or its grant in the store for the next wait. Fails if an operator has removed the
+    /// waiter.
     async fn step_aside(self: Box<Self>) -> Result<()> {
         self.request.cancel_handle().cancel_keeping_place();
         match self.answer.await {
@@ -324,7 +327,7 @@ impl fmt::Debug for Wait {
     }
 }
 
-/// Leaves a lease to the store alone.
+/// Moves a lease out of this server's session, if it is in one, so that it ends with its own TTL.
 pub(crate) async fn settle(lease: Delegated) {
     if lease.is_in_session()
         && let Err(error) = lease.detach().await

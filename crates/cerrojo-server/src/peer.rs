@@ -16,7 +16,7 @@ pub(crate) struct Peer {
     pub(crate) address: Arc<str>,
     /// The names of its verified certificate.
     pub(crate) certificate: Arc<[String]>,
-    /// Whether it came when few connections were left. It is closed after one request, which must not last.
+    /// Whether the connection came when few were left. It is then closed after one request, which must be short.
     pub(crate) is_of_reserve: bool,
     activity: Mutex<Activity>,
 }

@@ -64,7 +64,7 @@ pub struct Proxy {
 #[derive(Default)]
 struct Clients {
     tasks: TaskTracker,
-    /// Those that have no answer yet, also before their turn.
+    /// The requests that have no answer yet, including those that wait for their turn at the fence.
     requests: TaskTracker,
     stopping: CancellationToken,
     cut: CancellationToken,
@@ -137,7 +137,7 @@ impl std::fmt::Debug for Proxy {
     }
 }
 
-/// After `stopping`, it ends with its open request.
+/// Serves one client's connection. After `stopping`, the connection ends once its open request is answered.
 async fn serve_connection(
     (stream, peer): (TcpStream, SocketAddr),
     service: Fenced<Forward>,
@@ -164,7 +164,7 @@ async fn answer(
     if let Ok(client) = HeaderValue::from_str(&client) {
         request.headers_mut().append(FORWARDED_FOR, client);
     }
-    // Without the query, which may have a secret.
+    // The log leaves out the query, which may have a secret.
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let token = request.headers().get(FENCING_TOKEN).and_then(|token| token.to_str().ok());
     let token = token.and_then(|token| token.parse::<u64>().ok());

@@ -1,7 +1,7 @@
 //! The renewals of one lease go to the store one at a time. A client sends many copies of a renewal that is late, which must not all
 //! reach a slow store. The newest goes next: an older one may be a copy that its client has left open, and no longer needs.
 //!
-//! Each that goes gets a call of its own: a renewal changes the lease's version, on which its client may rely.
+//! Renewals share no answer: a release that names the version of one renewal must not end the lease of another.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -27,7 +27,7 @@ pub(crate) struct Permit {
 }
 
 impl Renewals {
-    /// May be dropped at any time.
+    /// Waits for the right to renew this lease. Cancel safe.
     pub(crate) async fn permit(&self, name: &LockName, owner: OwnerId) -> Option<Permit> {
         let (sender, passed_on) = oneshot::channel();
         match self.0.lock().entry((name.clone(), owner)) {

@@ -6,7 +6,7 @@ use cerrojo::{Result, clock};
 
 use crate::{
     access::Access,
-    api::Door,
+    api::Api,
     events::Events,
     grants::Grants,
     limits::Limiter,
@@ -77,7 +77,7 @@ impl Server {
         let Self { listener, state } = self;
         let background = tokio::spawn(work_in_background(Arc::clone(&state)));
         tokio::select! {
-            () = listener.serve(Door::new(Arc::clone(&state))) => {}
+            () = listener.serve(Api::new(Arc::clone(&state))) => {}
             () = stop => {}
         }
         drop(listener);

@@ -103,7 +103,7 @@ impl Settings {
         }
     }
 
-    /// Refuses an open door that nobody has asked for.
+    /// Refuses wrong settings, and an address that others can reach without TLS or credentials, unless the user has allowed that.
     pub(crate) fn check(&self) -> Result<()> {
         if self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some()) && self.tokens.is_none() {
             return Err(invalid(
@@ -132,7 +132,7 @@ impl Settings {
 impl fmt::Debug for StoreSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            // It may contain a password.
+            // The URL may contain a password.
             Self::Url(_) => f.write_str("Url(..)"),
             Self::File(path) => f.debug_tuple("File").field(path).finish(),
         }

@@ -21,12 +21,12 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// Also returns the address, with the port that was chosen.
+/// Listens on the address of `--listen`. Also returns the address, with the port that was chosen.
 pub(crate) fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
     bind_for("--listen", address)
 }
 
-/// The same for an address that the user has given with this option.
+/// Listens on an address that the user has given with `option`, which an error names.
 pub(crate) fn bind_for(option: &str, address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
     listen(address).map_err(|error| {
         invalid(format!("cannot listen on {address}: {error}; choose another with {option}"))
@@ -64,7 +64,7 @@ pub(crate) fn configure(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(third).with_interval(third))
 }
 
-/// Returns the limit that applies.
+/// Raises the limit of open files as far as possible, and returns the limit that applies.
 pub(crate) fn raise_open_files() -> u32 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let is_raised = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();

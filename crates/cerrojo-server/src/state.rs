@@ -15,7 +15,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct State {
-    /// Tells people this server from the others.
+    /// The host name and address, by which people tell this server from the others.
     pub(crate) name: String,
     pub(crate) store: Store,
     pub(crate) access: Access,
@@ -40,7 +40,7 @@ impl State {
         }
     }
 
-    /// In the text format of Prometheus.
+    /// The metrics, in the text format of Prometheus.
     pub(crate) fn metrics(&self) -> String {
         let locks = u32::try_from(self.grants.count()).unwrap_or(u32::MAX);
         metrics::gauge!(meters::LOCKS).set(locks);

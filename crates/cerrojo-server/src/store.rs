@@ -68,7 +68,7 @@ impl Store {
         self.locker.subscribe()
     }
 
-    /// For people. It has no secret.
+    /// The store's URL without any secret, to show to people.
     pub(crate) fn address(&self) -> String {
         self.address.lock().clone()
     }
@@ -150,7 +150,7 @@ pub(crate) async fn retired(mut lockers: watch::Receiver<AnyLocker>, locker: &An
     .await;
 }
 
-/// Also returns the store's address.
+/// Connects to the store. Also returns its address.
 async fn open(source: &StoreSource) -> Result<(AnyLocker, String)> {
     let mut options = Options::default();
     // The server has limits of its own.
@@ -209,7 +209,7 @@ fn address_of(url: &str) -> String {
 /// All holders of many locks. A store lists only the earliest holder of each, so a shared lock costs one more call.
 #[derive(Debug)]
 pub(crate) struct Listing {
-    /// By name, and then the earliest first.
+    /// Sorted by name, and within a name the earliest holder first.
     pub(crate) holders: Vec<HolderInfo>,
     /// Nothing is known of the names after this one.
     pub(crate) last: Option<LockName>,

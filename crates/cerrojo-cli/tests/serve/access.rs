@@ -56,7 +56,7 @@ fn clients() -> String {
     .concat()
 }
 
-/// The client has no credentials yet.
+/// A server that demands credentials, and a client that has none yet.
 fn guarded() -> (LockServer, Client, Files) {
     let files = Files::new();
     let (server, client) = serve(&["--tokens", &files.put("clients.toml", clients())]);
@@ -261,7 +261,7 @@ fn a_bearer_token_is_rotated_without_a_restart() {
     let mut kept_alive = old.send("GET /v1/info", "");
     kept_alive.answer().ok();
 
-    // In place, as `cat >>` does it.
+    // The file is changed in place, as `cat >>` does it.
     fs::write(&path, admin("app-old") + &admin("app-new")).unwrap();
     await_status(&new, 200);
     old.renew(&grant).ok();
@@ -331,7 +331,7 @@ fn a_file_is_read_as_people_save_it() {
     for saved in [
         format!("\u{feff}{}", plain.replace('\n', "\r\n")),
         format!("# Año 2027\n\n{}", plain.replace('\n', " \t\n\n  ").replace('"', "'").trim_end()),
-        // As PowerShell's Get-FileHash prints it.
+        // This is how PowerShell's Get-FileHash prints a hash.
         plain.replace(hash_in(&plain), &hash_in(&plain).to_uppercase()),
     ] {
         let (_server, nobody) = serve(&["--tokens", &files.put("clients.toml", &saved)]);
@@ -351,7 +351,7 @@ fn a_wrong_file_stops_the_start_and_says_why() {
         (plain.replace(hash, &hash[1..]).into(), "sha256"),
         (plain.replace(&format!("sha256 = \"{hash}\""), "").into(), "sha256"),
         (plain.replace("\"app\"", "“app”").into(), "line 2"),
-        ((plain.clone() + &plain.replace("app", "twin")).into(), "line 6"),
+        ((plain.clone() + &plain.replace("app", "copy")).into(), "line 6"),
         (utf16, "UTF-8"),
     ];
     for (content, word) in wrong {

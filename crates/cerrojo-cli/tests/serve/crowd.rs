@@ -49,9 +49,9 @@ fn measure(count: u64, locks: u64) {
     let mut waiters: Vec<Connection> = vec![first];
     waiters.extend((1..100).map(ask));
     client.await_waiting(100);
-    // Data alone: pages of code come and go with timers and with the kernel's needs.
+    // Measure only data: pages of code come and go with timers and with the kernel's needs.
     let before = resident_bytes(&server, "RssAnon:");
-    // In steps that fit the kernel's queue of new connections.
+    // Connect in steps that fit the kernel's queue of new connections.
     for start in (100..count).step_by(100) {
         waiters.extend((start..start + 100).map(ask));
         client.await_waiting(start + 100);
@@ -63,7 +63,7 @@ fn measure(count: u64, locks: u64) {
         "{count} waiting requests for {locks} locks: {megabytes} MB resident, {each} bytes each"
     );
     assert!(each < 20_000);
-    // The whole process too, but not in a debug build, whose code alone is about 30 MB.
+    // Check the size of the whole process too, but not in a debug build, whose code alone is about 30 MB.
     assert!(cfg!(debug_assertions) || whole < 200_000_000);
 
     client.renew(&grants[0]).ok();

@@ -7,13 +7,13 @@ use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::support::{
-    Island, OWNER, assert_fields, beside, logged, long, needing, serve, test, until,
+    Namespace, OWNER, assert_fields, beside, logged, long, needing, serve, test, until,
 };
 
 pub(crate) fn tests() -> Vec<Trial> {
     let mut tests = long([
         test(a_hold_of_200_ttls_stays_valid_with_fresh_requests),
-        needing(Island::PROGRAMS, a_machine_that_stops_answering_loses_its_lock),
+        needing(Namespace::PROGRAMS, a_machine_that_stops_answering_loses_its_lock),
     ]);
     tests.extend([
         test(the_server_renews_and_says_so),
@@ -22,7 +22,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test(a_hold_that_is_released_ends),
         test(an_earlier_break_does_not_end_a_new_hold),
         test(the_lock_is_free_when_the_client_goes),
-        test(a_hold_waits_for_its_turn),
+        test(a_hold_waits_until_the_lock_is_free),
         test(a_named_owner_connects_again_on_any_server),
         test(a_named_owner_that_goes_is_no_longer_renewed),
     ]);
@@ -135,7 +135,7 @@ fn the_lock_is_free_when_the_client_goes() {
     client.await_free("x");
 }
 
-fn a_hold_waits_for_its_turn() {
+fn a_hold_waits_until_the_lock_is_free() {
     let (_server, client) = serve(&[]);
     let fields = json!({"name": "x", "ttl": "10m"});
     let (first, _) = client.hold(&fields);
@@ -170,12 +170,13 @@ fn a_named_owner_that_goes_is_no_longer_renewed() {
 }
 
 fn a_machine_that_stops_answering_loses_its_lock() {
-    let island = Island::new();
-    let server = island.start("cerrojo serve 2>log");
+    let namespace = Namespace::new();
+    let server = namespace.start("cerrojo serve 2>log");
     server.line(LONG).unwrap();
-    let curl = island.start(r#"curl -sN localhost:7420/v1/hold -d '{"name": "x", "ttl": "10m"}'"#);
+    let curl =
+        namespace.start(r#"curl -sN localhost:7420/v1/hold -d '{"name": "x", "ttl": "10m"}'"#);
     curl.line(LONG).unwrap();
-    island.run("ip link set lo down");
-    let waiter = island.run("cerrojo acquire x --wait 2m --json");
+    namespace.run("ip link set lo down");
+    let waiter = namespace.run("cerrojo acquire x --wait 2m --json");
     assert_eq!(serde_json::from_str::<Value>(&waiter).unwrap()["name"], "x");
 }

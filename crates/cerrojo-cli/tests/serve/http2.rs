@@ -78,7 +78,7 @@ fn answers_and_problems_are_the_same() {
     http2.post("renew", &ours).problem(410, "lost");
 }
 
-/// In memory: on a busy machine the embedded store can take longer for such a burst than its time limit allows.
+/// The store is `memory:`. On a busy machine, the embedded store can exceed its time limit in such a burst.
 fn a_thousand_waiters_do_not_block_a_release() {
     let (server, client) = serve_on("memory:");
     let (http2, grant) = (Http2::to(&server), client.take("x"));

@@ -140,11 +140,11 @@ fn an_idle_connection_is_closed() {
 }
 
 fn waits_and_event_streams_are_limited_for_each_client() {
-    let (_server, [app, twin, ops], _files) = with_clients(&["--client-waits-max", "2"]);
+    let (_server, [app, same_app, ops], _files) = with_clients(&["--client-waits-max", "2"]);
     let (grant, fields) = (app.take("x"), json!({"name": "x"}));
-    let (waiter, _events) = (app.queue("acquire", &fields), twin.events(""));
+    let (waiter, _events) = (app.queue("acquire", &fields), same_app.events(""));
     assert_limited(&app.post("acquire", &fields));
-    assert_limited(&twin.post("hold", &fields));
+    assert_limited(&same_app.post("hold", &fields));
     assert_limited(&app.get("/v1/events"));
     assert_counted(&ops, "waits");
     app.renew(&grant).ok();
@@ -155,12 +155,12 @@ fn waits_and_event_streams_are_limited_for_each_client() {
 }
 
 fn locks_are_limited_for_each_client() {
-    let (_server, [app, twin, ops], _files) = with_clients(&["--client-locks-max", "3"]);
+    let (_server, [app, same_app, ops], _files) = with_clients(&["--client-locks-max", "3"]);
     ops.take("theirs");
     app.attempt("theirs").problem(409, "contended");
     let named = json!({"name": "a", "ttl": "10m", "owner": OWNER});
     let grant = app.post("acquire", &named).ok();
-    let (hold, _) = twin.hold(&json!({"name": "b", "ttl": "10m"}));
+    let (hold, _) = same_app.hold(&json!({"name": "b", "ttl": "10m"}));
     let waiter = app.queue("acquire", &json!({"name": "theirs"}));
     assert_limited(&app.attempt("c"));
     assert_counted(&ops, "client_locks");
@@ -343,7 +343,7 @@ fn waits_that_change_their_connections_leave_some_too() {
         client.metric("cerrojo_server_refused_total", &[("limit", "connections")]) >= 4
     });
     has_room(&client, &grant);
-    // Or the proxy would send its next request on a connection that is being closed.
+    // Without `Connection: close`, a proxy would send its next request on a connection that is being closed.
     assert_eq!(client.get("/healthz").header("connection"), Some("close"));
 }
 
@@ -362,7 +362,7 @@ fn few_open_files_mean_few_connections() {
     let server = launch(&["--request-time", "5m"]).open_files(400).start().unwrap();
     let client = Client::of(&server);
     let mut first = admitted(&client);
-    // They send nothing, and so may take the reserve too.
+    // These connections send nothing, and so may take the reserve too.
     let _silent: Vec<_> = (0..300).map(|_| client.connect()).collect();
     client.connect().answer().problem(503, "limit");
     // The store still has the files that it needs.

@@ -5,13 +5,13 @@ use cerrojo_tests::LONG;
 use libtest_mimic::Trial;
 use serde_json::Value;
 
-use crate::support::{Island, OWNER, assert_fields, block, needing, text, until};
+use crate::support::{Namespace, OWNER, assert_fields, block, needing, text, until};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        needing(Island::PROGRAMS, the_first_page_starts_takes_and_holds),
-        needing(Island::PROGRAMS, a_client_is_added_and_served_on_every_address),
-        needing(Island::PROGRAMS, another_address_needs_tls_and_credentials_or_their_waivers),
+        needing(Namespace::PROGRAMS, the_first_page_starts_takes_and_holds),
+        needing(Namespace::PROGRAMS, a_client_is_added_and_served_on_every_address),
+        needing(Namespace::PROGRAMS, another_address_needs_tls_and_credentials_or_their_waivers),
     ]
 }
 
@@ -20,45 +20,45 @@ fn json(line: &str) -> Value {
 }
 
 fn the_first_page_starts_takes_and_holds() {
-    let island = Island::new();
-    let server = island.start(&format!("2>log {}", block("docs/server.md", "cerrojo serve\n")));
+    let namespace = Namespace::new();
+    let server = namespace.start(&format!("2>log {}", block("docs/server.md", "cerrojo serve\n")));
     assert!(server.line(LONG).unwrap().contains("http://127.0.0.1:7420"));
-    assert!(island.run("curl -sf http://127.0.0.1:7420/").contains("<html"));
+    assert!(namespace.run("curl -sf http://127.0.0.1:7420/").contains("<html"));
 
     let session = block("docs/server.md", "/v1/acquire");
     let lines: Vec<_> = session.lines().map(|line| line.trim_start_matches("$ ")).collect();
-    let grant = json(&island.run(lines[0]));
+    let grant = json(&namespace.run(lines[0]));
     let shown: Vec<_> = json(lines[1]).as_object().unwrap().keys().cloned().collect();
     assert_fields(&grant, &shown.join(" "));
-    let as_owner = |line: &str| json(&island.run(&line.replace(OWNER, text(&grant["owner"]))));
+    let as_owner = |line: &str| json(&namespace.run(&line.replace(OWNER, text(&grant["owner"]))));
     assert_eq!(as_owner(lines[2])["token"], grant["token"]);
     assert_eq!(as_owner(lines[3])["released"], true);
 
-    let curl = island.start(&block("docs/server.md", "/v1/hold"));
+    let curl = namespace.start(&block("docs/server.md", "/v1/hold"));
     assert_eq!(json(&curl.line(LONG).unwrap())["event"], "granted");
     // The command line has the same default store.
-    let is_held = || json(&island.run("cerrojo show report --json || true"))["held"] == true;
+    let is_held = || json(&namespace.run("cerrojo show report --json || true"))["held"] == true;
     assert!(is_held());
     drop(curl);
     until("the lock is free", || !is_held());
 }
 
 fn a_client_is_added_and_served_on_every_address() {
-    let (island, certificates) = (Island::new(), Certificates::new().unwrap());
-    island.files.copy("server.pem", &certificates.server());
-    island.files.copy("server.key", &certificates.server_key());
-    island.files.copy("ca.pem", &certificates.authority());
+    let (namespace, certificates) = (Namespace::new(), Certificates::new().unwrap());
+    namespace.files.copy("server.pem", &certificates.server());
+    namespace.files.copy("server.key", &certificates.server_key());
+    namespace.files.copy("ca.pem", &certificates.authority());
     let bearer =
-        island.run(&(block("docs/server/operations.md", "openssl rand") + "printf $bearer"));
+        namespace.run(&(block("docs/server/operations.md", "openssl rand") + "printf $bearer"));
     let start = block("docs/server.md", "--tls-cert");
-    let server = island
+    let server = namespace
         .start(&format!("2>log {}", start.replace("postgres://app@db.example/app", "local:")));
     assert!(server.line(LONG).unwrap().contains("https://"));
 
     let acquire =
         |name: &str| {
             let curl = format!("curl -s --cacert ca.pem -H 'Authorization: Bearer {bearer}'");
-            json(&island.run(&format!(
+            json(&namespace.run(&format!(
                 r#"{curl} https://localhost:7420/v1/acquire -d '{{"name": "{name}"}}'"#
             )))
         };
@@ -67,12 +67,12 @@ fn a_client_is_added_and_served_on_every_address() {
 }
 
 fn another_address_needs_tls_and_credentials_or_their_waivers() {
-    let (island, certificates) = (Island::new(), Certificates::new().unwrap());
-    island.files.copy("server.pem", &certificates.server());
-    island.files.copy("server.key", &certificates.server_key());
-    island.run(&block("docs/server/operations.md", "openssl rand"));
+    let (namespace, certificates) = (Namespace::new(), Certificates::new().unwrap());
+    namespace.files.copy("server.pem", &certificates.server());
+    namespace.files.copy("server.key", &certificates.server_key());
+    namespace.run(&block("docs/server/operations.md", "openssl rand"));
     let (tls, tokens) = ("--tls-cert server.pem --tls-key server.key", "--tokens clients.toml");
-    let start = |options: &str| island.start(&format!("cerrojo serve --listen {options} 2>&1"));
+    let start = |options: &str| namespace.start(&format!("cerrojo serve --listen {options} 2>&1"));
     for (options, hint) in [
         ("0.0.0.0:7420".to_owned(), "--without-tls"),
         ("[::]:7420".to_owned(), "--without-tls"),
@@ -90,5 +90,5 @@ fn another_address_needs_tls_and_credentials_or_their_waivers() {
     let _server = start("0.0.0.0:7420 --without-tls --without-credentials");
     // A proxy in front of it passes on its own name.
     let info = "curl -s -H 'Host: locks.example' localhost:7420/v1/info || true";
-    until("the server answers", || island.run(info).contains("version"));
+    until("the server answers", || namespace.run(info).contains("version"));
 }

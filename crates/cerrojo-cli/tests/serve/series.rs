@@ -39,14 +39,14 @@ pub(crate) fn tests() -> Vec<Trial> {
 /// Two servers on one store.
 #[derive(Clone, Copy)]
 struct Pair<'a> {
-    /// That of the first one.
+    /// The first server's log.
     log: &'a Path,
     clients: [&'a Client; 2],
     /// On Redlock, a waiter that asks again just after a release overtakes the one that was notified.
     keeps_order: bool,
 }
 
-/// All that depends on the store, side by side. Each leaves its lock free.
+/// Runs all cases that depend on the store, side by side. Each leaves its lock free.
 pub(crate) fn serve_one_owner(first: &LockServer, clients: [&Client; 2]) {
     let is_redlock = first.store().unwrap().starts_with("redlock:");
     let pair = Pair { log: &first.log_file(), clients, keeps_order: !is_redlock };
@@ -159,7 +159,7 @@ fn a_writer_that_stops_asking_keeps_no_reader_out(pair: Pair<'_>) {
     first.release(&reader).ok();
 }
 
-/// Its last request is still open when its turn comes.
+/// The waiter's last request is still open when the lock becomes free for it.
 fn a_waiter_that_stops_asking_is_not_granted_its_ttl(pair: Pair<'_>) {
     let [first, second] = pair.clients;
     let (holder, ours) = (first.take("frozen"), asking("frozen", "exclusive"));
@@ -223,7 +223,7 @@ fn a_removed_waiter_hears_of_it(pair: Pair<'_>) {
 fn a_removal_between_two_requests_is_kept_for_the_next(pair: Pair<'_>) {
     let [first, second] = pair.clients;
     let (holder, ours) = (first.take("unheard"), asking("unheard", "exclusive"));
-    // The server keeps it only for a moment.
+    // The server remembers the removal only for a moment.
     until("it hears of its removal", || {
         let answer = first.post("acquire", &ours);
         if let Some(waiter) = waiters(second, "unheard").pop() {
@@ -246,7 +246,7 @@ fn a_cancellation_between_two_requests_ends_the_place(pair: Pair<'_>) {
     });
     assert_eq!(waiters(second, "cancelled"), [Value::Null; 0]);
 
-    // Nor is it granted its TTL if its turn has come.
+    // A cancelled waiter is not granted its TTL either, if the lock has become free for it.
     let ours = asking("cancelled", "exclusive");
     queue(first, &ours);
     second.release(&holder).ok();
@@ -412,7 +412,7 @@ fn on_a_proxied_redis() -> (RedisServer, Proxy, LockServer, Client) {
     (redis, proxy, server, client)
 }
 
-/// As two UUIDs of version 7 have.
+/// Two UUIDs of version 7 from the same minute have the same first digits.
 fn an_owner_with_the_holders_first_digits_waits(pair: Pair<'_>) {
     let [first, second] = pair.clients;
     let holder = first.take("digits");
@@ -420,7 +420,7 @@ fn an_owner_with_the_holders_first_digits_waits(pair: Pair<'_>) {
         let owner = format!("{}{}", &text(&holder["owner"])[..8], &OwnerId::random().to_hex()[8..]);
         let ours = with(&asking("digits", share), "owner", owner);
         queue(second, &ours);
-        // It has no lock. The release takes it out of the queue.
+        // The waiter has no lock. The release takes it out of the queue.
         first.release(&ours);
     }
     assert_eq!(second.renew(&holder).ok()["token"], holder["token"]);
@@ -527,7 +527,7 @@ fn a_wait_ends_with_a_grant_or_at_its_deadline() {
     );
     assert_eq!(client.get("/v1/info").ok()["answer_within_ms_max"], 3_000);
     let holder = client.take("x");
-    // More than the server allows counts as that.
+    // An `answer_within` above the server's limit counts as that limit.
     assert_fields(
         &not_yet(&client.post("acquire", &with(&ours, "answer_within", "1h"))),
         "name queued resume",

@@ -13,7 +13,7 @@ use crate::{
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        needing(&["zkServer.sh"], zookeeper_serves_a_round),
+        needing(&["zkServer.sh"], zoofirst_process_serves_a_round),
         needing(&["postgres"], postgres_serves_a_round),
         needing(&["etcd"], etcd_serves_a_round),
         needing(&["redis-server"], redis_serves_a_round),
@@ -22,13 +22,13 @@ pub(crate) fn tests() -> Vec<Trial> {
     ]
 }
 
-/// With time for a busy machine.
+/// A call limit that is long enough for a busy machine.
 const PATIENT: &str = "call_limit_ms=20000";
 
-fn zookeeper_serves_a_round() {
+fn zoofirst_process_serves_a_round() {
     let builder = ZooKeeperServer::builder().fast().option("maxSessionTimeout", "3600000");
-    let zookeeper = builder.start().unwrap();
-    round(&format!("zookeeper://{}/locks?{PATIENT}", zookeeper.address()));
+    let zoofirst_process = builder.start().unwrap();
+    round(&format!("zoofirst_process://{}/locks?{PATIENT}", zoofirst_process.address()));
 }
 
 fn postgres_serves_a_round() {

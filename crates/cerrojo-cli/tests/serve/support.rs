@@ -18,7 +18,7 @@ use libtest_mimic::Trial;
 pub(crate) use client::{Client, OWNER, STRANGER, encoded};
 pub(crate) use connection::{Answer, Connection, Stream, assert_fields, text};
 pub(crate) use program::{
-    ALL, Files, Island, await_log, beside, cerrojo, command, curl, entry, launch, logged,
+    ALL, Files, Namespace, await_log, beside, cerrojo, command, curl, entry, launch, logged,
     logged_in, refusal, serve, serve_on,
 };
 
@@ -30,7 +30,7 @@ pub(crate) fn test(proof: impl FnOnce() + Send + 'static) -> Trial {
     })
 }
 
-/// One that is ignored if one of the programs is not installed.
+/// A test that is ignored if one of the programs is not installed.
 pub(crate) fn needing(programs: &[&str], proof: impl FnOnce() + Send + 'static) -> Trial {
     test(proof).with_ignored_flag(programs.iter().any(|program| need(program).is_ignored()))
 }

@@ -170,7 +170,7 @@ fn a_grant_that_nobody_read_is_found_again() {
     until("the lock is granted", || second.look("x")["held"] == true);
     let token = second.look("x")["token"].clone();
     drop(unread);
-    // The one that is left asks for the metrics.
+    // The only request that stays open is the one that asks for the metrics.
     client.await_metric("cerrojo_server_connections", &[], 1);
     assert_eq!(second.post("acquire", &ours()).ok()["token"], token);
 }

@@ -44,7 +44,7 @@ fn start(arguments: &[&str], secrets: &Secrets) -> (LockServer, Api) {
     (server, api)
 }
 
-/// It grants a lock to a known client only, and ends well on TERM.
+/// Asserts that a server with these arguments grants a lock only to a known client, and exits with 0 on TERM.
 fn assert_serves(arguments: &[&str]) {
     let secrets = Secrets::new();
     let (mut server, api) = start(arguments, &secrets);
@@ -60,7 +60,7 @@ fn the_unit_is_valid_and_hardened() {
     let file = folder.path().join("cerrojo.service");
     fs::write(&file, unit).unwrap();
     let analyze = |words: &[&str]| run(Command::new("systemd-analyze").args(words).arg(&file));
-    // It also reports on the machine's own units.
+    // systemd-analyze also reports on the machine's own units.
     let warnings = analyze(&["verify", "--man=no"]);
     assert!(!warnings.contains("cerrojo.service"), "{warnings}");
     // The threshold is an exposure of 2 out of 10.

@@ -96,7 +96,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         case(shell, &[], faults::stops_its_command_before_it_releases_when_it_is_terminated),
         case(renewing, &[], faults::signals_and_fails_a_check_after_the_block_before_it_releases),
         case(some, &[], faults::finds_its_grant_again_when_the_answer_is_lost),
-        case(&all, &[], faults::copies_take_turns_and_say_who_they_are),
+        case(&all, &[], faults::clients_exclude_each_other_and_say_who_they_are),
         case(renewing, &[], faults::is_imported_without_running_its_demo),
     ];
     tests.into_iter().flatten().collect()

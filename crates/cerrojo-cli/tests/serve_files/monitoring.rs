@@ -45,7 +45,7 @@ fn each_alert_has_a_test_and_a_line_in_the_manual() {
     }
 }
 
-/// With values for Grafana's variables.
+/// The dashboard's queries, with values for Grafana's variables.
 fn dashboard_queries() -> Vec<String> {
     let dashboard: Value = serde_json::from_str(&read("deploy/grafana/cerrojo.json")).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
@@ -153,7 +153,7 @@ fn assert_exported(metrics: &str, text: &str, groups: &[&str]) {
     }
 }
 
-/// These need a faulty store, so they are compared with the protocol.
+/// These outcomes occur only with a faulty store, so they are looked up in the protocol's page.
 fn is_a_failure_of_the_store(kind: &str) -> bool {
     read("docs/server/protocol.md").contains(&format!("\n| `{kind}` | 50"))
 }

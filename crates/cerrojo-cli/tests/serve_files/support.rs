@@ -75,7 +75,7 @@ pub(crate) fn read(path: &str) -> String {
     fs::read_to_string(repository(path)).unwrap()
 }
 
-/// Its stdout and then its stderr. It must succeed.
+/// Runs a command that must succeed. Returns its stdout and then its stderr.
 pub(crate) fn run(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -87,7 +87,7 @@ pub(crate) fn run(command: &mut Command) -> String {
 pub(crate) struct Secrets(TempDir);
 
 impl Secrets {
-    /// With an embedded store, and the client [`FIRST`].
+    /// The files name an embedded store, and the client [`FIRST`].
     pub(crate) fn new() -> Self {
         let secrets = Self(temporary_folder("secrets-").unwrap());
         let made = Certificates::new().unwrap();

@@ -1,4 +1,4 @@
-// Runs the tests that driver.rs names. After a failed one, it starts this program anew.
+// Runs the tests that driver.rs names. After a failed one, driver.rs starts this program anew.
 
 import { existsSync } from "node:fs";
 import { chromium } from "playwright-core";
@@ -13,10 +13,10 @@ const browser = await chromium.launch({ executablePath, args });
 const page = await browser.newPage({ locale: "en-GB" });
 
 for await (const name of lines) {
-  const [theme, test] = name.split("::");
+  const [group, test] = name.split("::");
   const site = new Site(page);
   try {
-    await (await import(`./tests/${theme}.ts`))[test](site);
+    await (await import(`./tests/${group}.ts`))[test](site);
     await site.finish();
     say("passed");
   } catch (error) {

@@ -8,7 +8,7 @@ export function say(...words: string[]): void {
   console.log(JSON.stringify(words));
 }
 
-/** servers.rs has the orders. Returns where the server is. */
+/** `Servers::obey` in driver.rs lists the orders. Returns where the server is. */
 export async function order(...words: string[]): Promise<string> {
   say(...words);
   const { value, done } = await lines.next();

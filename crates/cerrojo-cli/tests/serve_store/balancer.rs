@@ -16,9 +16,9 @@ use crate::site::{beside, locker, server};
 enum Fault {
     Frozen,
     Killed,
-    /// The store refuses its connections.
+    /// The store refuses the server's connections.
     CutOff,
-    /// Nothing passes between it and the store.
+    /// Nothing passes between the server and the store.
     Silenced,
 }
 
@@ -106,7 +106,7 @@ async fn holders_and_newcomers_outlast_one_server(
     until("it waits", async || Ok(!waiting.waiters("held/0").await?.is_empty())).await?;
     site.force(fault)?;
 
-    // One after the other: side by side, the balancer's turns would send some to the same server every time.
+    // The clients start one after the other. Side by side, round robin would send some to the same server every time.
     for number in 0..3 {
         let guard = FencedLocker::connect(&url).await?.try_acquire(format!("new/{number}")).await?;
         assert_ne!(kind(guard.release().await), Some(ErrorKind::Lost));
@@ -139,10 +139,10 @@ async fn twelve_waiters_are_no_failure_for_nginx_and_keep_their_order() -> Outco
         waiters.push(tokio::spawn(async move { asking.with("job", async |it| it.token()).await }));
         until("it waits", async || Ok(locks.waiters("job").await?.len() == count)).await?;
     }
-    // That is after twice the limit.
+    // The first renewal comes after twice the proxy's time limit.
     eventually("renewed", || Ok(guard.renewals() > 0)).await?;
     guard.release().await?;
-    let tokens = soon("all have their turn", try_join_all(waiters)).await??;
+    let tokens = soon("all have held the lock", try_join_all(waiters)).await??;
     let tokens = tokens.into_iter().collect::<Result<Vec<_>, _>>()?;
     assert!(tokens.is_sorted(), "{tokens:?}");
     assert_eq!(nginx.errors(), "");

@@ -26,7 +26,7 @@ pub(crate) fn group() -> Group {
         self::wrong_settings_are_told_without_the_bearer_token,
         self::a_changed_token_file_is_read_again,
         self::a_proxy_without_http2_carries_locks,
-        self::the_command_line_takes_turns_with_the_store_itself,
+        self::the_command_line_shares_locks_with_direct_clients,
     };
     Group::waiting("connecting", tests).needs("redis-server")
 }
@@ -155,7 +155,7 @@ async fn a_proxy_without_http2_carries_locks() -> Outcome {
     Ok(locks.try_acquire("job").await?.release().await?)
 }
 
-async fn the_command_line_takes_turns_with_the_store_itself() -> Outcome {
+async fn the_command_line_shares_locks_with_direct_clients() -> Outcome {
     let server = server(&[])?;
     let direct = locker(server.store().unwrap_or_default()).await?;
     let run = async || {

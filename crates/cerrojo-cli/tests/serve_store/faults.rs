@@ -77,7 +77,7 @@ async fn a_stopped_server_loses_no_lock_and_no_waiter() -> Outcome {
     goes_on(guard, waiter).await
 }
 
-/// A frozen process may hold the turn to write `local:`, and so stop the other server too. A silent proxy cannot.
+/// A frozen process may hold the write lock of `local:`, and so stop the other server too. A silent proxy cannot.
 async fn a_silent_server_is_left_for_the_next_one() -> Outcome {
     let first = server(&[])?;
     let (second, proxy) = (beside(&first)?, proxy(&first)?);
@@ -191,7 +191,7 @@ async fn a_release_whose_copy_is_answered_first_succeeds() -> Outcome {
     Ok(soon("the release", released).await???)
 }
 
-/// On etcd, that request may itself have changed the version, and then freed the lock.
+/// On etcd, the unanswered request may itself have changed the version, and then freed the lock.
 // Proves: unknown-outcome
 async fn a_release_with_an_unanswered_request_in_an_earlier_try_is_in_doubt() -> Outcome {
     let error = overtaken_release(|_, guard| guard.release()).await?;
@@ -234,7 +234,7 @@ async fn giving_back_does_not_wait_for_a_silent_server() -> Outcome {
     let http = connected(|| Http::connect(&url)).await?;
     silent.hold(Direction::ToServer)?;
     let given_back = http.give_back(&"job".parse()?, OwnerId::random()).await;
-    // After a wait for the first request, it would be `Indeterminate`.
+    // If the call waited for the first request, its result would be `Indeterminate`.
     assert_eq!(kind(given_back), Some(ErrorKind::Lost));
     Ok(())
 }

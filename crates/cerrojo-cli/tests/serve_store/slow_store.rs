@@ -15,7 +15,7 @@ use cerrojo_tests::{
 
 use crate::site::server;
 
-/// Its port, and the process.
+/// A store's port, and its process.
 type Started = io::Result<(u16, Box<dyn Any + Send>)>;
 
 #[derive(Clone, Copy)]

@@ -27,7 +27,7 @@ use crate::site;
 #[derive(Clone, Copy, Debug)]
 enum SetUp {
     Local,
-    /// With a bearer token.
+    /// The server is reached with TLS and a bearer token.
     Tls,
     /// Two servers behind nginx with its defaults.
     Nginx,

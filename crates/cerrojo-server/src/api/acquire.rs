@@ -32,7 +32,7 @@ use crate::{
     events::Change,
     grants::KeptLease,
     limits::{Counted, LockRoom},
-    owners::{Series, Turn, Wait, settle},
+    owners::{Claim, Series, Wait, settle},
     protocol::{
         Kind, Problem,
         answers::{Grant, NotYet, Terms},
@@ -66,14 +66,14 @@ pub(super) async fn acquire(
 
 async fn hand_out(
     caller: Caller,
-    Acquired { name, origin, terms, lease, turn, lockers }: Acquired,
+    Acquired { name, origin, terms, lease, claim, lockers }: Acquired,
     answer: Answer<Grant>,
 ) {
     let (state, is_in_session) = (Arc::clone(&caller.state), lease.is_in_session());
     let unkept = state.grants.put_lease(&name, KeptLease { lease, lockers });
-    drop(turn);
+    drop(claim);
     let is_gone = answer.send(Ok(Grant::new(&name, &terms, caller.report.received))).is_err();
-    // The rest is no work of an open request.
+    // The request is answered, so the work below must not count as an open request.
     drop(caller);
     if is_gone && origin == OwnerOrigin::New {
         // Nobody knows the owner id. If this fails, the TTL frees the lock.
@@ -122,7 +122,7 @@ pub(super) struct Acquired {
     pub(super) origin: OwnerOrigin,
     pub(super) terms: Terms,
     pub(super) lease: Delegated,
-    pub(super) turn: Turn,
+    pub(super) claim: Claim,
     /// Reports each locker that is newer than the lease's.
     pub(super) lockers: watch::Receiver<AnyLocker>,
 }
@@ -135,7 +135,7 @@ enum Interruption {
     Cancelled,
     Replaced,
     Stopping,
-    /// Its connection to the store was replaced, and no longer works.
+    /// The wait's connection to the store was replaced, and no longer works.
     Retired,
 }
 
@@ -197,9 +197,9 @@ impl Acquisition {
     async fn obtain<T>(&mut self, answer: &mut Answer<T>) -> Result<Box<Acquired>, NoGrant> {
         let (caller, name) = (self.caller.clone(), self.request.name().clone());
         let (state, owner) = (&caller.state, self.request.owner());
-        let (turn, mut wait) = Box::pin(self.begin()).await?;
+        let (claim, mut wait) = Box::pin(self.begin()).await?;
         let expectation = state.events.expect(&name, owner.short(), Change::Granted);
-        let lease = match self.attend(&mut wait, &turn, answer).await {
+        let lease = match self.attend(&mut wait, &claim, answer).await {
             Ok(Err(error)) if is_taken(&error) && wait.has_ended_before(&self.request) => {
                 let name = name.to_string();
                 return Err(NoGrant::NotYet(NotYet { name, queued: false, resume: None }));
@@ -208,7 +208,7 @@ impl Acquisition {
             Err(Interruption::Replaced) => {
                 let no_grant = self.replaced(&wait);
                 drop(expectation);
-                turn.hand_on(wait);
+                claim.hand_on(wait);
                 return Err(no_grant);
             }
             Err(interruption) => Box::pin(self.end(&mut wait, interruption)).await?,
@@ -235,21 +235,21 @@ impl Acquisition {
             Box::pin(settle(lease)).await;
             return Err(self.other_share(terms.share).into());
         }
-        Ok(Box::new(Acquired { name, origin: self.origin, terms, lease, turn, lockers }))
+        Ok(Box::new(Acquired { name, origin: self.origin, terms, lease, claim, lockers }))
     }
 
     /// Replaces the owner's earlier request, and goes on with its wait if that is possible.
-    async fn begin(&mut self) -> Result<(Turn, Box<Wait>), Problem> {
+    async fn begin(&mut self) -> Result<(Claim, Box<Wait>), Problem> {
         let (caller, name) = (self.caller.clone(), self.request.name());
         let (state, owner) = (&caller.state, self.request.owner());
         if state.grants.has(name, owner) {
             self.check_share().await?;
         }
-        let (turn, mut earlier) =
-            state.owners.turn(name, owner, self.request.identity().clone()).await?;
+        let (claim, mut earlier) =
+            state.owners.claim(name, owner, self.request.identity().clone()).await?;
         let mut room = self.room.take().or_else(|| earlier.as_mut()?.room.take());
         if room.is_none() && earlier.is_none() && !state.grants.has(name, owner) {
-            // The request that this one replaces has just left its room.
+            // The replaced request has just ended, and has given back its room under the limits.
             room = Some(state.limiter.lock(&caller.usage)?);
         }
         if let Some(kept) = state.grants.take_lease(name, owner) {
@@ -264,25 +264,25 @@ impl Acquisition {
             Wait::new(&state.store, (self.request.clone(), self.origin), series, earlier)
         });
         wait.room = room;
-        Ok((turn, wait))
+        Ok((claim, wait))
     }
 
     /// Waits for the store's answer. A short request may be answered before, and its wait then lingers for the next one.
     async fn attend<T>(
         &self,
         wait: &mut Wait,
-        turn: &Turn,
+        claim: &Claim,
         answer: &mut Answer<T>,
     ) -> Result<cerrojo::Result<Delegated>, Interruption> {
         match self.short.as_ref().zip(wait.series.clone()) {
-            None => self.watch(wait, turn, answer.closed()).await,
-            Some(short) => Box::pin(self.attend_briefly((wait, turn), short, answer)).await,
+            None => self.watch(wait, claim, answer.closed()).await,
+            Some(short) => Box::pin(self.attend_briefly((wait, claim), short, answer)).await,
         }
     }
 
     async fn attend_briefly<T>(
         &self,
-        (wait, turn): (&mut Wait, &Turn),
+        (wait, claim): (&mut Wait, &Claim),
         (short, series): (&Short, Series),
         answer: &mut Answer<T>,
     ) -> Result<cerrojo::Result<Delegated>, Interruption> {
@@ -302,19 +302,19 @@ impl Acquisition {
                 () = due => {}
             }
         };
-        match self.watch(wait, turn, away).await {
+        match self.watch(wait, claim, away).await {
             Err(Interruption::ClientAway) => series.presence.leave(),
             end => return end,
         }
         let (closed, _) = oneshot::channel();
         let not_yet = self.not_yet(&series, Some(series.id()));
         drop(std::mem::replace(answer, closed).send(Err(not_yet)));
-        match self.watch(wait, turn, clock::sleep(LINGER)).await {
-            // Only this wait knows of it.
+        match self.watch(wait, claim, clock::sleep(LINGER)).await {
+            // Only this wait knows of the removal, so it keeps the error for the client's next request.
             Ok(Err(removal)) if removal.is_waiter_removed() => {
                 wait.keep(removal);
-                let _ = clock::within(LINGER, turn.interrupted()).await;
-                Err(interruption_of(turn))
+                let _ = clock::within(LINGER, claim.interrupted()).await;
+                Err(interruption_of(claim))
             }
             end => end,
         }
@@ -323,13 +323,13 @@ impl Acquisition {
     async fn watch(
         &self,
         wait: &mut Wait,
-        turn: &Turn,
+        claim: &Claim,
         away: impl Future<Output = ()>,
     ) -> Result<cerrojo::Result<Delegated>, Interruption> {
         Err(tokio::select! {
             biased;
             answer = &mut wait.answer => return Ok(answer),
-            () = turn.interrupted() => interruption_of(turn),
+            () = claim.interrupted() => interruption_of(claim),
             () = self.caller.state.stopping.cancelled() => Interruption::Stopping,
             () = retired(wait.lockers.clone(), &wait.locker) => Interruption::Retired,
             () = away => Interruption::ClientAway,
@@ -406,8 +406,8 @@ fn is_taken(error: &Error) -> bool {
     error.kind() == ErrorKind::Contended && !error.is_waiter_removed()
 }
 
-fn interruption_of(turn: &Turn) -> Interruption {
-    if turn.is_replaced() { Interruption::Replaced } else { Interruption::Cancelled }
+fn interruption_of(claim: &Claim) -> Interruption {
+    if claim.is_replaced() { Interruption::Replaced } else { Interruption::Cancelled }
 }
 
 fn short_of(caller: &Caller, fields: &mut AcquireRequest) -> Result<Option<Short>, Problem> {

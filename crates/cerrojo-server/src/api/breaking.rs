@@ -119,7 +119,7 @@ impl Breaking<'_> {
         self.caller.state.events.expect(self.name, owner.to_owned(), change)
     }
 
-    /// Tells the listeners, the log and the table.
+    /// Reports the broken holders to the event listeners, the log and the table of grants.
     fn record<'a>(
         &self,
         broken: impl IntoIterator<Item = (Expectation<'a>, HolderInfo)>,
@@ -141,7 +141,7 @@ impl Breaking<'_> {
         holders
     }
 
-    /// Those that were meant have gone, and may have passed the lock on.
+    /// The answer when nobody was broken. The holders that were meant have gone, and may have passed the lock on.
     async fn nobody(&self) -> Result<Vec<HolderInfo>, Problem> {
         let next = self.caller.state.store.locker().holder(self.name).await.map_err(unread)?;
         let Some(next) = &next else { return Ok(Vec::new()) };

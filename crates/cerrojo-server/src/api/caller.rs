@@ -92,7 +92,7 @@ impl Caller {
     }
 }
 
-/// For a task that ended without a result.
+/// The error for a task that ended without a result.
 pub(super) fn failed() -> Problem {
     Problem::new(Kind::Indeterminate, "the server failed during the request")
 }
@@ -137,7 +137,7 @@ struct Facts {
     token: Option<u64>,
     /// The outcome of a request without an error, unless it is `ok`.
     success: Option<&'static str>,
-    /// Of a break.
+    /// Only a break has this field and the next two.
     now: Option<bool>,
     holders: Option<String>,
     waiter: Option<String>,

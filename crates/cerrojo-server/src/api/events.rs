@@ -83,7 +83,7 @@ impl Listener {
         Some(Bytes::from_static(b":\n\n"))
     }
 
-    /// Cancel safe.
+    /// Waits for the next event that this listener wants and may see. Cancel safe.
     async fn step(&mut self) -> Option<Bytes> {
         if let Some(is_ready) = &mut self.is_ready {
             is_ready.wait_for(|is_ready| *is_ready).await.ok()?;

@@ -15,7 +15,7 @@ use super::{
     lease,
 };
 use crate::{
-    owners::Turn,
+    owners::Claim,
     protocol::{
         Problem,
         answers::{Grant, HoldLine, Term, Terms, millis},
@@ -24,11 +24,11 @@ use crate::{
     },
 };
 
-/// No line promises more: the lock of a silent machine is released soon after.
+/// The longest validity that a line promises. The lock of a silent machine is released soon after this time.
 const PROMISE_MAX: Duration = Duration::from_secs(20);
 /// How long a move waits for the old connection to the store.
 const DETACH_LIMIT: Duration = Duration::from_secs(1);
-/// For a client that does not read. The last one is kept free for the last line.
+/// How many lines are buffered for a client that does not read. One place stays free for the last line.
 const LINES_MAX: usize = 4;
 
 /// Hold a lock by a connection
@@ -66,7 +66,7 @@ struct Hold {
     origin: OwnerOrigin,
     terms: Terms,
     guard: ApproximateGuard,
-    turn: Turn,
+    claim: Claim,
     lockers: watch::Receiver<AnyLocker>,
     lines: mpsc::Sender<String>,
     /// Until when the client may rely on the last line.
@@ -85,12 +85,12 @@ enum End {
 
 impl Hold {
     async fn new(caller: Caller, acquired: Acquired, lines: mpsc::Sender<String>) -> Self {
-        let Acquired { name, origin, terms, lease, mut turn, lockers } = acquired;
-        if turn.owner() != terms.owner {
-            let other = caller.state.owners.turn(&name, terms.owner, Default::default()).await;
-            turn = other.map_or(turn, |(other, _)| other);
+        let Acquired { name, origin, terms, lease, mut claim, lockers } = acquired;
+        if claim.owner() != terms.owner {
+            let other = caller.state.owners.claim(&name, terms.owner, Default::default()).await;
+            claim = other.map_or(claim, |(other, _)| other);
         }
-        turn.mark_answered();
+        claim.mark_answered();
         let (guard, promised) = (keep(lease, origin), Instant::now() + PROMISE_MAX);
         let promised = promised.min(terms.valid_until);
         Self {
@@ -99,7 +99,7 @@ impl Hold {
             origin,
             terms,
             guard,
-            turn,
+            claim,
             lockers,
             lines,
             promised,
@@ -126,7 +126,7 @@ impl Hold {
         caller.report.log("hold_end", outcome);
     }
 
-    /// `None`: it is time to try a move.
+    /// Sends `held` lines until the hold ends. `None`: the hold should move to the new connection to the store.
     async fn keep(&mut self) -> Option<End> {
         loop {
             let until = self.guard.valid_until().unwrap_or(self.promised);
@@ -134,7 +134,7 @@ impl Hold {
             self.caller.state.events.renewed(&self.name, self.terms.owner.short(), until);
             tokio::select! {
                 biased;
-                () = self.turn.replaced() => return Some(End::Replaced),
+                () = self.claim.replaced() => return Some(End::Replaced),
                 () = self.lines.closed() => return Some(End::ClientGone),
                 () = self.guard.lost() => return Some(End::Lost),
                 () = taken.cancelled() => return Some(End::Lost),
@@ -157,7 +157,8 @@ impl Hold {
         }
     }
 
-    /// The old connection to the store may have a password that no longer works. If the new one fails, the move is tried again.
+    /// Moves the lease to the new connection to the store, since the old password may stop working. A failed move is tried again
+    /// after the next line.
     async fn moved(mut self) -> Self {
         let locker = self.lockers.borrow_and_update().clone();
         let (name, Terms { owner, ttl, .. }) = (&self.name, self.terms);
@@ -198,7 +199,7 @@ impl Hold {
 
     /// Leaves the lease in the store. A client that is still there gets a whole TTL to come back.
     async fn leave(self, end: End) -> &'static str {
-        let Self { caller, name, terms, guard, lines, turn: _turn, .. } = self;
+        let Self { caller, name, terms, guard, lines, claim: _claim, .. } = self;
         let (locker, mut until) = (caller.state.store.locker(), guard.valid_until());
         let mut left = guard.detach().await;
         if end == End::Stopping {
@@ -215,7 +216,9 @@ impl Hold {
     }
 }
 
-/// A client that has not named the owner learns it from the grant, and may go on with it at any server.
+/// Starts the renewals. A client that has not named the owner learns it from the grant, and may go on with it at any server. So
+/// that guard checks before each renewal whether somebody else has renewed. To check and renew in one step would need a new
+/// function in each PostgreSQL store.
 fn keep(lease: Delegated, origin: OwnerOrigin) -> ApproximateGuard {
     match origin {
         OwnerOrigin::New => lease.keep_until_taken_over(),
@@ -224,7 +227,7 @@ fn keep(lease: Delegated, origin: OwnerOrigin) -> ApproximateGuard {
 }
 
 fn send(lines: &mpsc::Sender<String>, line: &HoldLine) {
-    // It fails only if the client has gone.
+    // Sending fails only if the client has gone.
     drop(lines.try_send(json::line(line)));
 }
 

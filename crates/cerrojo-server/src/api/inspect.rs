@@ -25,7 +25,7 @@ use crate::{
 /// A page ends after the lock with which it has so many holders.
 const PAGE_HOLDERS: usize = 1_000;
 
-/// A look changes nothing, so its outcome is never unknown.
+/// The error of a failed read. A read changes nothing, so its outcome is never unknown.
 pub(super) fn unread(error: Error) -> Problem {
     match error.kind() {
         ErrorKind::Indeterminate => Problem::new(Kind::Unavailable, error.to_string()),

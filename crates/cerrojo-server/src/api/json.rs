@@ -90,7 +90,7 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
-/// Discards the body first. Over HTTP/2 an unread body resets the stream, and some clients then lose the answer.
+/// Refuses a request after reading its body. Over HTTP/2 an unread body resets the stream, and some clients then lose the answer.
 pub(super) async fn refuse(body: Body, problem: Problem) -> Response {
     let mut body = Limited::new(body, BODY_BYTES_MAX);
     let discard = async { while let Some(Ok(_)) = body.frame().await {} };
@@ -132,7 +132,7 @@ impl IntoResponse for Later {
     }
 }
 
-/// The real answer.
+/// The answer that a [`Later`] in `response` stands for, or else `response` itself.
 pub(super) fn real_answer(response: Response) -> BoxFuture<'static, Response> {
     let later = response.extensions().get().and_then(|Later(later)| later.lock().take());
     later.unwrap_or_else(|| Box::pin(std::future::ready(response)))

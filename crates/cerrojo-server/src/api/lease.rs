@@ -164,7 +164,7 @@ pub(super) async fn end(
     recorded(state, (name, owner), release).await
 }
 
-/// False: the lease has changed, or another version is meant.
+/// Releases a lease that this server has kept. False: the lease has changed, or the client means another version.
 async fn release_kept(lease: Delegated, version: u64) -> cerrojo::Result<bool> {
     if lease.version() != Some(version) {
         settle(lease).await;
@@ -176,7 +176,7 @@ async fn release_kept(lease: Delegated, version: u64) -> cerrojo::Result<bool> {
     }
 }
 
-/// Runs a release, and tells the table and the listeners. A version means that the lease stays.
+/// Runs a release, and reports it to the table of grants and the event listeners. If it returns a version, the lease stays.
 pub(super) async fn recorded(
     state: &State,
     (name, owner): (&LockName, OwnerId),

@@ -1,4 +1,5 @@
-//! Makes `openapi.json` from the handlers and their types. The program contains only the file.
+//! A test that makes `openapi.json` from the handlers and their types. The program contains only the file, and so needs no
+//! utoipa.
 
 use serde_json::{Value, json};
 use utoipa::OpenApi;
@@ -41,7 +42,7 @@ const TTL_PATTERN: &str = concat!(
 )]
 struct Api;
 
-/// Each status, what it means, and the last words of the only paths that have it.
+/// Each error status, its meaning, and the requests that can answer with it. An empty list means all requests.
 const PROBLEMS: [(u16, &str, &[&str]); 12] = [
     (400, "`invalid`: the request is malformed.", &[]),
     (401, "`unauthenticated`: the credentials are missing or unknown.", &[]),
@@ -141,7 +142,7 @@ fn add_bounds(field: &str, schema: &mut Value) {
             "minItems": 1, "maxItems": values::BROKEN_MAX,
             "items": {"type": "string", "not": {"const": ""}},
         }),
-        // Beside the type `Duration`, which generated clients know.
+        // These bounds are added beside the type `Duration`, so that generated clients keep that type.
         "ttl" => json!({
             "pattern": TTL_PATTERN, "minimum": 1, "maximum": cerrojo::Ttl::MAX.get().as_secs(),
         }),

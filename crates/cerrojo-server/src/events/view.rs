@@ -77,7 +77,7 @@ impl Event {
 /// A lock name, and the short owner id of one of its holders.
 pub(super) type Key = (LockName, String);
 
-/// Changes under way. `None`: it has been told already.
+/// The changes that this server has asked the store for. `None`: the event has been sent already.
 pub(super) type Expected = HashMap<Key, Option<Change>>;
 
 #[derive(Debug)]
@@ -98,10 +98,10 @@ struct Touched {
 pub(super) struct View {
     sender: broadcast::Sender<Arc<Event>>,
     known: BTreeMap<Key, Known>,
-    /// Changed here since the listing began, which may be older.
+    /// The holders that this server has changed since the listing began. The listing may not show these changes.
     touched: HashMap<LockName, Touched>,
     listing_began: Instant,
-    /// The first listing is no change.
+    /// Whether the first listing has ended. That listing causes no events.
     has_listed: bool,
 }
 
@@ -227,7 +227,7 @@ impl View {
     fn start(&mut self, holder: HolderInfo, source: Source, expected: &mut Expected) {
         let key = key(&holder);
         self.end(&key, expected);
-        // A listing has ended the holders that it lacks.
+        // After a listing, `end_listing` has already removed the holders that are gone.
         if source == Source::ThisServer {
             self.make_room(&holder, expected);
         }
@@ -285,7 +285,7 @@ impl View {
     }
 
     fn send(&self, event: Event) {
-        // It fails only if nobody listens.
+        // Sending fails only if nobody listens.
         drop(self.sender.send(Arc::new(event)));
     }
 }

@@ -27,7 +27,7 @@ async function pageOfServer(signal) {
   }
 }
 
-/** The same, of the locks that the search finds. @type {typeof pageOfServer} */
+/** The current page of the locks that the search finds. @type {typeof pageOfServer} */
 async function pageOfScan(signal) {
   if (!state.scan?.isFresh || state.scan.prefix !== state.prefix) {
     if (state.isAsked) fill(byId("count"), "Reading the locks…");

@@ -47,7 +47,7 @@ const state = {
   prefix: "",
   search: "",
   /** @type {Sort} */ sort: "name",
-  /** The latest one, while the search or the order needs it. @type {?Scan} */ scan: null,
+  /** The latest scan, while the search or the order needs it. @type {?Scan} */ scan: null,
   /** The last name of each page before the shown one. @type {string[]} */ afters: [],
   /** @type {?string} */ next: null,
   /** When the shown rows were listed, by the wall clock. @type {?number} */ listedAt: null,

@@ -8,7 +8,7 @@ function watch() {
   if (!document.hidden && byId("login").hidden) keepListing(state.watch.signal);
 }
 
-/** The same, without the locks of an earlier scan. */
+/** Starts anew, and forgets the locks of an earlier scan. */
 function refresh() {
   state.scan?.stop();
   watch();

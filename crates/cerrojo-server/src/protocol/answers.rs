@@ -59,7 +59,7 @@ impl Grant {
     }
 }
 
-/// Less the allowance for drift: the client's clock may be slower than ours.
+/// The waited time, less the allowance for drift: the client's clock may be slower than ours.
 fn waited_ms(waited: Duration) -> u64 {
     millis(waited - waited / 100)
 }

@@ -11,7 +11,7 @@ use super::{Kind, Problem};
 /// The most holders that one break names.
 pub(crate) const BROKEN_MAX: usize = 1_000;
 
-/// Other clients may read a larger number of JSON as another one.
+/// The largest integer that every JSON parser reads exactly.
 const EXACT_MAX: u64 = (1 << 53) - 1;
 
 /// No short request and no open answer is silent for longer. Proxies end what is idle for some seconds.
@@ -35,7 +35,7 @@ pub(crate) fn name(field: &str, text: &str) -> Result<LockName, Problem> {
     text.parse().map_err(|why| wrong(field, why))
 }
 
-/// Empty, or the beginning of a name.
+/// A prefix is empty, or the beginning of a name.
 pub(crate) fn prefix(text: Option<String>) -> Result<String, Problem> {
     let text = text.unwrap_or_default();
     if text.is_empty() { Ok(text) } else { name("prefix", &text).map(|_| text) }

@@ -77,7 +77,7 @@ impl Forward {
         let stream =
             connected.map_err(BoxError::from).and_then(|made| Ok(made?)).map_err(NotSent)?;
         let (mut sender, connection) = lenient().handshake(TokioIo::new(stream)).await?;
-        // It ends with the answer's body, or when that is dropped. The answer has its errors.
+        // This task ends when the answer's body ends or is dropped. Its errors reach us through the answer.
         tokio::spawn(connection);
         let mut response = match sender.try_send_request(request).await {
             Ok(response) => response,
@@ -169,7 +169,7 @@ fn lenient() -> http1::Builder {
 }
 
 fn drop_hop_by_hop(headers: &mut HeaderMap) {
-    // With both, the length is not that of the body.
+    // Beside `Transfer-Encoding`, `Content-Length` is not the length of the body.
     if headers.contains_key(TRANSFER_ENCODING) {
         headers.remove(CONTENT_LENGTH);
     }

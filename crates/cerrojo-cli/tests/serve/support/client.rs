@@ -24,7 +24,7 @@ impl Client {
         Self { address: address.to_owned(), headers: vec![("Host", address.to_owned())] }
     }
 
-    /// The same client with this header, in place of an earlier one.
+    /// A copy of this client that sends this header, in place of an earlier one of its name.
     pub(crate) fn with(&self, name: &'static str, value: &str) -> Self {
         let mut client = self.clone();
         client.headers.retain(|(key, _)| *key != name);

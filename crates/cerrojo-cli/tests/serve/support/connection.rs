@@ -21,7 +21,7 @@ impl Connection {
         Ok(Self(BufReader::with_capacity(1024, socket)))
     }
 
-    /// The server may refuse before it has read all. Then the answer tells.
+    /// Sends the bytes, and ignores an error: the server may refuse a request before it has read all of it.
     pub(crate) fn send(&mut self, bytes: impl AsRef<[u8]>) -> &mut Self {
         drop(self.0.get_mut().write_all(bytes.as_ref()));
         self
@@ -201,7 +201,7 @@ impl Answer {
         problem
     }
 
-    /// It must be `invalid`, and its `detail` must have the word.
+    /// Asserts that the answer is `invalid`, and that its `detail` has the word.
     #[track_caller]
     pub(crate) fn invalid(&self, status: u16, word: &str) {
         let problem = self.problem(status, "invalid");

@@ -118,7 +118,7 @@ impl Files {
     }
 }
 
-/// The answer, or curl's message if there is none.
+/// Asks with curl, which speaks TLS. Returns the answer, or curl's message if there is none.
 pub(crate) fn curl(url: &str, arguments: &[&str]) -> Result<Answer, String> {
     let mut curl = command("curl");
     curl.args(["--disable", "--silent", "--show-error", "--include", "--max-time", "40", url]);
@@ -130,22 +130,22 @@ pub(crate) fn curl(url: &str, arguments: &[&str]) -> Result<Answer, String> {
 }
 
 /// A network namespace with nothing but a loopback device. There a server can have any port and address.
-pub(crate) struct Island {
-    keeper: Process,
+pub(crate) struct Namespace {
+    first_process: Process,
     /// The working folder and the home of all that runs here.
     pub(crate) files: Files,
 }
 
-impl Island {
+impl Namespace {
     pub(crate) const PROGRAMS: &[&str] = &["unshare", "nsenter", "ip", "curl", "openssl"];
 
     pub(crate) fn new() -> Self {
         let mut unshare = command("unshare");
         unshare.args(["--map-root-user", "--net", "sh", "-c"]).env("PATH", path());
-        let keeper =
+        let first_process =
             Process::spawn(unshare.arg("ip link set lo up && echo up && exec cat")).unwrap();
-        assert_eq!(keeper.line(LONG).unwrap(), "up");
-        Self { keeper, files: Files::new() }
+        assert_eq!(first_process.line(LONG).unwrap(), "up");
+        Self { first_process, files: Files::new() }
     }
 
     /// Starts one command of the shell, which is killed when the result is dropped.
@@ -163,7 +163,7 @@ impl Island {
 
     fn shell(&self, script: &str) -> Command {
         let mut shell = command("nsenter");
-        shell.args(["--target", &self.keeper.id().to_string()]);
+        shell.args(["--target", &self.first_process.id().to_string()]);
         shell.args(["--user", "--net", "--preserve-credentials", "sh", "-ec", script]);
         shell.current_dir(self.files.folder()).env("HOME", self.files.folder());
         shell.env("PATH", path()).env_remove("XDG_STATE_HOME");
@@ -171,7 +171,7 @@ impl Island {
     }
 }
 
-/// With the program under test, and with the folder of `ip`.
+/// A `PATH` that has the program under test, and the folder of `ip`.
 fn path() -> String {
     let ours = Path::new(PROGRAM).parent().unwrap().display();
     format!("{ours}:{}:/usr/sbin", env::var("PATH").unwrap())

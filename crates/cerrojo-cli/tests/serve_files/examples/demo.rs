@@ -69,7 +69,7 @@ fn start(command: &mut Command) -> Process {
 
 /// Types one line, and returns the exit code and all that the demo has said.
 fn finish(mut demo: Process) -> (Option<i32>, String) {
-    // It may have ended.
+    // The demo may have ended already.
     drop(demo.say("hello"));
     demo.hang_up();
     let said = demo.rest(LONG).unwrap().join("\n");

@@ -22,10 +22,10 @@ use super::{
 };
 use crate::support::{cerrojo, repository};
 
-/// `cargo xtask long rollout` builds it.
+/// The released program, which `cargo xtask long rollout` builds.
 pub(crate) const RELEASED: &str = "target/released/cerrojo-ddb1128";
 
-pub(crate) fn copies_take_turns_and_say_who_they_are(scene: &Scene) {
+pub(crate) fn clients_exclude_each_other_and_say_who_they_are(scene: &Scene) {
     let server = server();
     let ann = scene.start("ann", server.url(), ENDLESS);
     let token = ann.holds().unwrap();
@@ -106,7 +106,7 @@ pub(crate) fn keeps_its_lock_while_its_server_restarts(scene: &Scene) {
     let before = server.log().len();
     server.restart().unwrap();
     block_until("it is back", || server.log()[before..].contains(r#""outcome":"ok""#));
-    // This time it is killed.
+    // This time the server is killed.
     server.restart().unwrap();
     stays_held(&other, 20);
     ann.finishes();
@@ -196,7 +196,7 @@ pub(crate) fn outlasts_five_requests_in_a_row_to_a_frozen_server(scene: &Scene) 
     ann.holds();
     pair.faulty.stop().unwrap();
     stays_held(&pair.healthy, DEFAULT.ttl_seconds);
-    // It finds that the lease of its hold has run out, as far as it knows.
+    // The server wakes, and believes that the lease of its hold has run out.
     pair.faulty.cont().unwrap();
     stays_held(&pair.healthy, 2);
     ann.finishes();
@@ -208,7 +208,7 @@ pub(crate) fn counts_a_late_answer_or_line_from_its_request(scene: &Scene) {
     let ann = scene.start("ann", &url, SHORT);
     ann.holds();
     let rival = scene.rival(&other);
-    // It is longer than the grace period.
+    // The delay is longer than the grace period.
     proxy.delay(ToClient, millis(3000)).unwrap();
     let before = proxy.counts().unwrap().to_client.arrived;
     proxy.await_counts(LONG, move |counts| counts.to_client.arrived > before).unwrap();
@@ -289,7 +289,7 @@ pub(crate) fn does_no_work_beside_the_next_holder_when_it_is_frozen(scene: &Scen
     // The connection of the shell example would keep the lock.
     post(&server, "break", json!({}));
     scene.rival(&server).holds();
-    // The step is due as soon as it wakes.
+    // The step is due as soon as the client wakes.
     ann.process.say("step").unwrap();
     ann.process.thaw().unwrap();
     ann.fails();
@@ -319,14 +319,14 @@ pub(crate) fn signals_and_fails_a_check_after_the_block_before_it_releases(scene
     ann.says("stopping");
     proxy.accept().unwrap();
     assert_eq!(ann.exit_code(), 0);
-    // So it was still trying to release.
+    // This shows that the client was still trying to release.
     assert_eq!(lock(&server)["held"], false);
 }
 
-/// Its address comes to lead to another store, where its owner has a later grant.
+/// The client's URL begins to lead to another store, where its owner has a later grant.
 pub(crate) fn sees_another_token_as_a_loss(scene: &Scene) {
     let (server, other) = (server(), server());
-    // Its first request shows its owner id.
+    // The client's first request shows its owner id.
     let (owners, owner) = mpsc::channel();
     let busy = HttpServer::start(move |request| {
         drop(owners.send(serde_json::from_slice::<Value>(&request.body).unwrap()["owner"].take()));
@@ -378,7 +378,7 @@ pub(crate) fn waits_and_holds_at_a_released_server(scene: &Scene) {
     let server = LockServer::start(&repository(RELEASED), &[]).unwrap();
     let release = take(&server);
     let ann = scene.start("ann", server.url(), SHORT);
-    // That server lists no waiters.
+    // The released server lists no waiters.
     stays_held(&server, 6);
     release();
     ann.holds();
@@ -387,7 +387,7 @@ pub(crate) fn waits_and_holds_at_a_released_server(scene: &Scene) {
     assert_eq!(lock(&server)["held"], false);
 }
 
-/// At that server the shell example sends a fresh request every few seconds, long before a renewal could show the break.
+/// At the released server, the shell example sends a fresh request every few seconds, long before a renewal could show the break.
 pub(crate) fn does_not_take_a_broken_lock_again_on_a_store_without_tokens(scene: &Scene) {
     let redis = RedisServer::start().unwrap();
     let store = ["--store", &format!("redis://{}", redis.address())];

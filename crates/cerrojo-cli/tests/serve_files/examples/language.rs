@@ -24,7 +24,7 @@ while read -r line; do echo "wrote $line with token $CERROJO_TOKEN"; done"#;
 pub(crate) struct Language {
     pub(crate) name: &'static str,
     pub(crate) needs: &'static [Needed],
-    /// What `lint` needs beside.
+    /// What `lint` needs in addition to `needs`.
     pub(crate) linters: &'static [Needed],
     /// The example and its worker.
     files: [&'static str; 2],
@@ -119,7 +119,7 @@ $build Demo"#,
 pub(crate) struct Example {
     language: &'static Language,
     folder: TempDir,
-    /// It stands in for the default server, whose port the tests do not own, and refuses each request.
+    /// A stand-in for the default server, whose port the tests do not own. It refuses each request.
     pub(crate) default_server: HttpServer,
 }
 
@@ -147,7 +147,7 @@ impl Language {
 }
 
 impl Example {
-    /// Whether it ends its work by a signal. The work of the others checks before each step.
+    /// Whether the example ends its work by a signal. In the other examples, the work checks before each step.
     pub(crate) fn runs_a_command(&self) -> bool {
         self.language.name == "shell"
     }
@@ -160,14 +160,14 @@ impl Example {
         self.run_tools(self.language.lint);
     }
 
-    /// Its stderr goes to its stdout.
+    /// The command that starts the demo. Its stderr goes to its stdout.
     pub(crate) fn demo(&self, name: &str) -> Command {
         let mut command = self.shell(&format!("exec 2>&1\n{}", self.language.demo));
         command.arg(name).env("WORK", WORK);
         command
     }
 
-    /// It appends its stdout to the file `$EVENTS`, and its stderr to `$ERRORS`.
+    /// The command that starts a worker. It appends its stdout to the file `$EVENTS`, and its stderr to `$ERRORS`.
     pub(crate) fn worker(&self) -> Command {
         self.shell(&format!(r#"exec {} "$@" >>"$EVENTS" 2>>"$ERRORS""#, self.language.worker))
     }

@@ -16,7 +16,7 @@ use super::{
 };
 
 const OWNER: &str = "0123456789abcdef0123456789abcdef";
-/// A float would round it.
+/// A token that a float would round.
 const TOKEN: u64 = (1 << 53) + 1;
 /// The head of an answer that ends with its connection.
 const OK: &str = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
@@ -51,7 +51,7 @@ pub(crate) fn retries_at_an_older_server_and_releases_the_owner_of_its_answer(sc
 
 pub(crate) fn keeps_its_lock_after_the_error_pages_of_a_proxy(scene: &Scene) {
     let (_mock, url, seen) = mock(|count, _| match count {
-        // Its first renewal is due after 5 s.
+        // The client's first renewal is due after 5 s.
         1 => (200, grant(20_000).to_string()),
         2 => (500, "<html>Internal Server Error</html>".to_owned()),
         3 => (404, "<html>Not Found</html>".to_owned()),
@@ -118,7 +118,7 @@ fn listen() -> (TcpListener, String) {
     (listener, url)
 }
 
-/// Its target, and the connection for the answer.
+/// The next request's target, and the connection for the answer.
 fn next_request(listener: &TcpListener) -> (String, TcpStream) {
     let mut accepted = None;
     block_until("a request", || {
@@ -138,7 +138,7 @@ fn next_renewal(listener: &TcpListener) -> (String, TcpStream) {
     requests.find(|(target, _)| !target.ends_with("/hold")).unwrap()
 }
 
-/// It answers by the number and the target of the request, and lists the targets.
+/// A mock that answers by the number and the target of each request, and lists the targets.
 fn mock(answer: fn(usize, &str) -> (u16, String)) -> (HttpServer, String, Arc<Mutex<Vec<String>>>) {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let targets = Arc::clone(&seen);
@@ -153,7 +153,7 @@ fn mock(answer: fn(usize, &str) -> (u16, String)) -> (HttpServer, String, Arc<Mu
     (mock, url, seen)
 }
 
-/// It also serves as the first line of a hold.
+/// A grant, which also serves as the first line of a hold.
 fn grant(ms: u64) -> Value {
     json!({
         "event": "granted", "name": NAME, "owner": OWNER, "token": TOKEN.to_string(),

@@ -35,7 +35,7 @@ use tempfile::TempDir;
 
 use super::{language::Example, servers::post};
 
-/// It needs escapes in JSON.
+/// A lock name that needs escapes in JSON.
 pub(crate) const NAME: &str = r#"a "token":"1" \ & é"#;
 
 /// The exit codes of a worker.
@@ -83,7 +83,7 @@ impl<'a> Scene<'a> {
         let mut command = self.example.worker();
         let numbers = [terms.ttl_seconds, terms.wait_seconds, terms.stop_ms];
         command.args([NAME, label]).args(numbers.map(|number| number.to_string()));
-        let _turn = START.lock().unwrap_or_else(PoisonError::into_inner);
+        let _starting = START.lock().unwrap_or_else(PoisonError::into_inner);
         let client = self.spawn(label, command.env("CERROJO_URL", url));
         client.says("started");
         client
@@ -165,7 +165,7 @@ impl Client<'_> {
         }
     }
 
-    /// It does one more step, and ends well.
+    /// Asserts that the client does one more step, and succeeds.
     #[track_caller]
     pub(crate) fn finishes(mut self) {
         self.holds();
@@ -174,16 +174,16 @@ impl Client<'_> {
         self.says("wrote");
     }
 
-    /// It refuses one more step, and reports the loss.
+    /// Asserts that the client refuses one more step, and reports the loss.
     #[track_caller]
     pub(crate) fn fails(mut self) {
-        // It may have ended.
+        // The client may have ended already.
         drop(self.process.say("step"));
         assert_eq!(self.exit_code(), LOST);
         assert_eq!(self.said("wrote"), None);
     }
 
-    /// Ends its input, and waits for its end.
+    /// Closes the client's input, and waits until it exits.
     #[track_caller]
     pub(crate) fn exit_code(&mut self) -> i32 {
         self.process.hang_up();

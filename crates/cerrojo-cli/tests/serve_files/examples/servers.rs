@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use super::scene::NAME;
 use crate::support::cerrojo;
 
-/// On an embedded store of its own.
+/// A server on an embedded store of its own.
 pub(crate) fn server() -> LockServer {
     LockServer::start(cerrojo(), &[]).unwrap()
 }
 
-/// On one embedded store. Drop the second one first.
+/// Two servers on one embedded store. Drop the second one first.
 pub(crate) fn two_servers() -> (LockServer, LockServer) {
     let first = server();
     let second = server_on(first.store().unwrap());
@@ -29,7 +29,7 @@ fn server_on(store: &str) -> LockServer {
 pub(crate) struct Pair {
     pub(crate) faulty: LockServer,
     pub(crate) healthy: LockServer,
-    /// Between the faulty server and the store.
+    /// The proxy between the faulty server and the store.
     pub(crate) link: Proxy,
     _store: RedisServer,
 }
@@ -100,7 +100,7 @@ fn get(server: &LockServer, path: &str) -> Value {
     ask(server, &Request::new("GET", &target))
 }
 
-/// Without curl, since dozens of cases poll at once.
+/// Asks the server without curl, since dozens of cases poll at once.
 fn ask(server: &LockServer, request: &Request) -> Value {
     serde_json::from_slice(request.send(port(server)).unwrap().body()).unwrap()
 }

@@ -109,7 +109,7 @@ fn run(command: &mut Command) -> (Option<i32>, String) {
     end(Process::spawn(command).unwrap())
 }
 
-/// Its input stays open.
+/// Waits for the script's end, while its input stays open. Returns the exit code and the output.
 fn end(mut script: Process) -> (Option<i32>, String) {
     let said = script.rest(LONG).unwrap().join("\n");
     (script.wait(LONG).unwrap().code(), said)
