@@ -1,6 +1,6 @@
-//! The connections to one server, with the credentials as they were when it was made.
+//! The connections to the servers: which server is asked next, and what its latest answers have shown.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
@@ -14,11 +14,15 @@ use serde_json::Value;
 
 use super::{
     config::{Bearer, Config},
-    error::HttpError,
+    error::{Failed, HttpError},
 };
-use crate::net::{
-    dial::{ConfinedExecutor, Dial, tcp_connector},
-    tls,
+use crate::{
+    clock::Instant,
+    net::{
+        dial::{ConfinedExecutor, Dial, tcp_connector},
+        tls,
+    },
+    runtime::mutex::Mutex,
 };
 
 /// A page of 1,000 locks fits, with the longest texts and with 10,000 holders of the last one.
@@ -31,6 +35,10 @@ const IDLE_MAX: Duration = Duration::from_secs(50);
 const IDLE_CONNECTIONS_MAX: usize = 16;
 /// How many cancelled requests are remembered, so that their late answers are no protocol error.
 const CANCELLED_MAX: usize = 10_000;
+/// For how long the slowest answer counts, although later ones are quicker.
+const SLOW_FOR: Duration = Duration::from_secs(5);
+/// For how long a server that was silent is expected behind the same address.
+const SILENT_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
@@ -59,9 +67,10 @@ impl Call {
     }
 }
 
+/// The connections to one server, with the credentials as they were when the channel was made.
 pub(super) struct Channel {
     /// Of its server in the list.
-    pub(super) index: usize,
+    index: usize,
     pub(super) server: String,
     client: Client<Dial, Full<Bytes>>,
     authorization: Option<HeaderValue>,
@@ -69,7 +78,7 @@ pub(super) struct Channel {
 
 impl Channel {
     /// Reads the files of `config`, and connects to nothing yet.
-    pub(super) fn new(
+    fn new(
         config: &Config,
         (index, server): (usize, &str),
         version: Version,
@@ -108,5 +117,119 @@ impl Channel {
         }
         let body = Full::new(call.body.clone().unwrap_or_default());
         request.body(body).map_err(|error| HttpError::Config(error.to_string()))
+    }
+}
+
+/// The current channel, and how the servers have answered lately.
+pub(super) struct Servers {
+    version: Version,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The index of the current server.
+    current: usize,
+    channel: Option<Arc<Channel>>,
+    /// By how much the slowest answer was late, and from when the next one replaces it.
+    slowest: (Duration, Instant),
+    heard_at: Instant,
+    is_wary_until: Instant,
+}
+
+impl Servers {
+    pub(super) fn new(version: Version) -> Self {
+        let now = Instant::now();
+        let state = State {
+            current: 0,
+            channel: None,
+            slowest: (Duration::ZERO, now),
+            heard_at: now,
+            is_wary_until: now,
+        };
+        Self { version, state: Mutex::new(state) }
+    }
+
+    /// The same current server, with no connection yet.
+    pub(super) fn anew(&self) -> Self {
+        let servers = Self::new(self.version);
+        servers.state.lock().current = self.state.lock().current;
+        servers
+    }
+
+    pub(super) fn channel(&self, config: &Config) -> Result<Arc<Channel>, Failed> {
+        let mut state = self.state.lock();
+        if let Some(channel) = &state.channel {
+            return Ok(Arc::clone(channel));
+        }
+        let index = state.current % config.servers.len();
+        let server = config.servers.get(index).cloned().unwrap_or_default();
+        match Channel::new(config, (index, &server), self.version) {
+            Ok(channel) => Ok(Arc::clone(state.channel.insert(Arc::new(channel)))),
+            Err(error) => Err(Failed::at(&server, error)),
+        }
+    }
+
+    /// The next request goes to the next server, or on a new connection to the only one. Open requests go on.
+    pub(super) fn give_up(&self, channel: &Arc<Channel>) {
+        let mut state = self.state.lock();
+        if state.channel.take_if(|current| Arc::ptr_eq(current, channel)).is_some() {
+            state.current = channel.index + 1;
+        }
+    }
+
+    /// The next request goes on this channel.
+    pub(super) fn prefer(&self, channel: &Arc<Channel>) {
+        let mut state = self.state.lock();
+        (state.current, state.channel) = (channel.index, Some(Arc::clone(channel)));
+    }
+
+    pub(super) fn note_heard(&self) {
+        self.state.lock().heard_at = Instant::now();
+    }
+
+    /// When a server last showed that it works on requests.
+    pub(super) fn heard_at(&self) -> Instant {
+        self.state.lock().heard_at
+    }
+
+    /// Records an answer that came so long after it was due.
+    pub(super) fn note_delay(&self, late_by: Duration) {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        if late_by >= state.slowest.0 || now >= state.slowest.1 {
+            state.slowest = (late_by, now + SLOW_FOR);
+        }
+    }
+
+    /// By how much a healthy server may be late at present. Copies of requests would only add to the load of a slow one.
+    pub(super) fn usual_delay(&self) -> Duration {
+        self.state.lock().slowest.0 * 2
+    }
+
+    /// Records that a copy was answered while an earlier request was not.
+    pub(super) fn note_silence(&self) {
+        self.state.lock().is_wary_until = Instant::now() + SILENT_FOR;
+    }
+
+    /// Whether a balancer may still have a frozen server behind it.
+    pub(super) fn is_wary(&self) -> bool {
+        Instant::now() < self.state.lock().is_wary_until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock;
+
+    /// A holder renews less often than the slowest answer is kept.
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_answer_counts_until_a_later_one_is_quick() {
+        let (servers, second) = (Servers::new(Version::Http1), Duration::from_secs(1));
+        servers.note_delay(second);
+        servers.note_delay(Duration::ZERO);
+        clock::sleep(SLOW_FOR * 2).await;
+        assert_eq!(servers.usual_delay(), second * 2);
+        servers.note_delay(Duration::ZERO);
+        assert_eq!(servers.usual_delay(), Duration::ZERO);
     }
 }

@@ -1,25 +1,26 @@
-//! A lease from a server.
+//! A lease from a server, and the calls that renew, change and release it.
 
 use std::{sync::Arc, time::Duration};
 
 use serde::de::IgnoredAny;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     channel::Call,
-    error::{lacks_shares, lost_or},
-    link::{Link, Plan},
-    releasing,
-    wire::{self, Downgraded, Grant, Text, owned},
+    error::{Failed, HttpError, lacks_shares, lost_or},
+    link::{Link, Plan, Repeat},
+    wire::{self, Downgraded, Grant, Released, Text, owned},
 };
 use crate::{
     Activity, Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
-    clock::Instant,
-    spi::{Lease, not_held, terms::lost_unless},
+    clock::{self, Instant},
+    spi::{CALL_LIMIT, Lease, not_held, terms::lost_unless},
 };
 
 /// The shortest time limit of a renewal.
 const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(90);
+/// How often a release is tried while others keep renewing the lease.
+const TRIES_MAX: usize = 16;
 
 /// A lease of an [`Http`](super::Http) store.
 #[derive(Debug)]
@@ -150,18 +151,16 @@ impl<T: Token> Lease for HttpLease<T> {
     }
 
     async fn release(&mut self) -> Result<()> {
-        let released =
-            releasing::release(&self.link, (&self.name, self.owner), &mut self.version).await;
+        let released = release(&self.link, (&self.name, self.owner), &mut self.version).await;
         let is_over = released.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Lost);
         if is_over && std::mem::take(&mut self.has_strays) {
-            releasing::release_strays(&self.link, &self.name, self.owner);
+            release_strays(&self.link, &self.name, self.owner);
         }
         released
     }
 
     async fn abandon(&mut self) -> Result<()> {
-        let other =
-            releasing::release_once(&self.link, (&self.name, self.owner), self.version).await?;
+        let other = release_once(&self.link, (&self.name, self.owner), self.version).await?;
         lost_unless(other.is_none(), &self.name)
     }
 }
@@ -198,4 +197,104 @@ fn another_store(name: &LockName) -> Error {
         "the lock server answered for `{name}` from another store than before: all servers at this address need the same store"
     );
     Error::new(ErrorKind::Corrupt, message)
+}
+
+/// Releases the lease, even if it was renewed since `version`.
+pub(super) async fn release(
+    link: &Link,
+    lease: (&LockName, OwnerId),
+    version: &mut Option<u64>,
+) -> Result<()> {
+    let mut has_strays = false;
+    for _ in 0..TRIES_MAX {
+        match ask_release(link, lease, *version, &mut has_strays).await? {
+            None => return Ok(()),
+            present => {
+                // The store has versions, and none is 0. So the copies of such a request free nothing either.
+                has_strays &= *version != Some(0);
+                *version = present;
+            }
+        }
+    }
+    let message = format!("`{}` was not released: other clients keep renewing it", lease.0);
+    Err(Error::new(ErrorKind::Unavailable, message))
+}
+
+/// Removes whatever the owner has: no other process knows it.
+pub(super) async fn give_back(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
+    // Usually `lost`, which need not wait for a request at a frozen server.
+    Ok(link.post::<Released>("release", &owned(name, owner)).await.map(drop)?)
+}
+
+/// Returns the present version if the lease has another one, and stays.
+pub(super) async fn release_once(
+    link: &Link,
+    lease: (&LockName, OwnerId),
+    version: Option<u64>,
+) -> Result<Option<u64>> {
+    ask_release(link, lease, version, &mut false).await
+}
+
+/// `has_strays`: whether a request of this release has had no answer, and may have freed the lock.
+async fn ask_release(
+    link: &Link,
+    (name, owner): (&LockName, OwnerId),
+    version: Option<u64>,
+    has_strays: &mut bool,
+) -> Result<Option<u64>> {
+    let mut body = owned(name, owner);
+    if let Some((fields, version)) = body.as_object_mut().zip(version)
+        && link.is_current()
+    {
+        fields.insert("version".to_owned(), version.to_string().into());
+    }
+    let answer = match post_release(link, &body, has_strays).await {
+        Err(Failed { error: HttpError::Refused(problem), .. }) if problem.is_from_older() => {
+            link.note_older();
+            post_release(link, &owned(name, owner), has_strays).await
+        }
+        answer => answer,
+    };
+    match answer {
+        Ok(Released { released: false, version: Some(present) }) => Ok(Some(present.0)),
+        Ok(Released { released, .. }) => lost_unless(released, name).map(|()| None),
+        Err(failed) => Err(not_released(failed.with_strays(*has_strays), name)),
+    }
+}
+
+async fn post_release(
+    link: &Link,
+    body: &Value,
+    has_strays: &mut bool,
+) -> Result<Released, Failed> {
+    let plan = Plan::new(Some(link.config.call_limit), Repeat::Refused);
+    let answer = link.ask(|_| Call::post("release", body), plan).await;
+    *has_strays |= answer.as_ref().map_or_else(|failed| failed.has_strays, |it| it.has_strays);
+    Ok(answer?.value)
+}
+
+fn not_released(failed: Failed, name: &LockName) -> Error {
+    let has_strays = failed.has_strays;
+    match lost_or(failed, name) {
+        error if error.kind() == ErrorKind::Lost && has_strays => {
+            let message = format!(
+                "`{name}` is not held by this owner now, but the first request to release it had no answer"
+            );
+            Error::new(ErrorKind::Indeterminate, message)
+        }
+        error => error,
+    }
+}
+
+/// For an owner that has no lease any more, and whose earlier request may still be granted. Releases twice more in the background,
+/// the last time when any call of a running server to its store has ended.
+pub(super) fn release_strays(link: &Arc<Link>, name: &LockName, owner: OwnerId) {
+    let (link, name) = (Arc::downgrade(link), name.clone());
+    drop(tokio::spawn(async move {
+        for pause in [CALL_LIMIT / 5, CALL_LIMIT] {
+            clock::sleep(pause).await;
+            let Some(link) = link.upgrade() else { return };
+            drop(give_back(&link, &name, owner).await);
+        }
+    }));
 }

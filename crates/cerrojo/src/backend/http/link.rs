@@ -12,10 +12,9 @@ use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
-    channel::{Call, Channel, Version},
+    channel::{Call, Channel, Servers, Version},
     config::Config,
     error::{Failed, HttpError},
-    servers::Servers,
     wire::{Info, NotYet},
 };
 use crate::{

@@ -8,9 +8,8 @@ use serde_json::json;
 use super::{
     channel::Call,
     error::{Failed, HttpError, lacks_shares},
-    lease::HttpLease,
+    lease::{self, HttpLease},
     link::{Answered, Attempt, Link, Plan, Repeat},
-    releasing,
     wire::{self, Acquire},
 };
 use crate::{
@@ -53,10 +52,10 @@ pub(super) async fn acquire<T: Token>(
         refused => {
             if may_release && (has_strays || *request.wait() != Wait::No) {
                 // It may have a place, or a lock that was handed over as it left. If this fails, both end by themselves.
-                drop(Box::pin(releasing::give_back(link, name, owner)).await);
+                drop(Box::pin(lease::give_back(link, name, owner)).await);
             }
             if may_release && has_strays {
-                releasing::release_strays(link, name, owner);
+                lease::release_strays(link, name, owner);
             }
             refused
         }
