@@ -1,6 +1,6 @@
 //! `cerrojo fence proxy`: the library's HTTP fence in front of a service that nobody can change.
 //!
-//! The proxy shares only its socket code with the lock server. `docs/fences.md` in the repository is the manual.
+//! The proxy shares only its socket code with the lock server. `docs/http-fence.md` in the repository is the manual.
 
 mod forward;
 mod target;

@@ -25,11 +25,11 @@ use crate::{
     runtime::mutex::Mutex,
 };
 
-/// A page of 1,000 locks fits, with the longest texts and with 10,000 holders of the last one.
+/// The largest answer that is read. A page of 1,000 locks fits, with the longest texts and 10,000 holders of the last lock.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// While requests are open, a silent connection is checked this often.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// Less than the server waits, so that no request is sent on a connection that it is closing.
+/// How long an unused connection is kept. The server waits longer, so no request is sent on a connection that it is closing.
 const IDLE_MAX: Duration = Duration::from_secs(50);
 /// How many unused HTTP/1.1 connections are kept.
 const IDLE_CONNECTIONS_MAX: usize = 16;
@@ -50,7 +50,7 @@ pub(super) enum Version {
 /// A request. It is a `POST` if it has a body.
 #[derive(Debug)]
 pub(super) struct Call {
-    /// After `/v1/`, with the query.
+    /// The path after `/v1/`, with the query.
     pub(super) path: String,
     pub(super) body: Option<Bytes>,
     /// For how long the server may be silent by design.
@@ -69,7 +69,7 @@ impl Call {
 
 /// The connections to one server, with the credentials as they were when the channel was made.
 pub(super) struct Channel {
-    /// Of its server in the list.
+    /// The position of this channel's server in the URL.
     index: usize,
     pub(super) server: String,
     client: Client<Dial, Full<Bytes>>,
@@ -149,7 +149,7 @@ impl Servers {
         Self { version, state: Mutex::new(state) }
     }
 
-    /// The same current server, with no connection yet.
+    /// A copy that starts at the current server, and has no connection yet.
     pub(super) fn anew(&self) -> Self {
         let servers = Self::new(self.version);
         servers.state.lock().current = self.state.lock().current;

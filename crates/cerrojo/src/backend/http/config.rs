@@ -10,7 +10,7 @@ use crate::net::{
     url::{self, Parsed, Tls, Url, decoded},
 };
 
-/// Under the keeper's own limit, so that a silent server is given up and the next one is asked.
+/// The default time limit. It is below the keeper's own, so that a silent server is given up and the next one is asked.
 const CALL_LIMIT: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl Bearer {
     }
 }
 
-/// The URL itself is not repeated: it may hold a bearer token.
+/// Reads the settings from a URL. No error repeats the URL, which may contain a bearer token.
 pub(super) fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
     let is_encrypted = match url.scheme {

@@ -60,7 +60,7 @@ impl Failed {
 impl From<Failed> for Error {
     fn from(Failed { error, server, has_strays }: Failed) -> Self {
         match error.kind() {
-            // That would say that nothing was done.
+            // `Unavailable` would say that nothing was done.
             ErrorKind::Unavailable if has_strays => {
                 Self::new(ErrorKind::Indeterminate, error.message(&server))
             }
@@ -153,7 +153,7 @@ impl StoreError for HttpError {
     }
 }
 
-/// For an answer that says nothing of shares, where that matters.
+/// The error for an answer that says nothing of shares, although the call needs them.
 pub(super) fn lacks_shares(name: &LockName) -> Error {
     let message = format!(
         "the lock server does not know readers and permits, which this call on `{name}` needs: upgrade `cerrojo serve`"

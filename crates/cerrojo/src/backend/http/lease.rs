@@ -133,7 +133,7 @@ impl<T: Token> Lease for HttpLease<T> {
     }
 
     async fn renew(&mut self) -> Result<()> {
-        // Under the keeper's limit, so that its next attempt has a new connection.
+        // The limit is below the keeper's, so that the keeper's next attempt has a new connection.
         let limit =
             (self.ttl.get() * 3 / 10).max(RENEWAL_LIMIT_MIN).min(self.link.config.call_limit);
         let renewed =
@@ -199,7 +199,8 @@ fn another_store(name: &LockName) -> Error {
     Error::new(ErrorKind::Corrupt, message)
 }
 
-/// Releases the lease, even if it was renewed since `version`.
+/// Releases the lease, even if it was renewed since `version`. Each request names the version that was seen last, so a late
+/// request does nothing to a renewed lease. After a change it asks again without a pause, up to `TRIES_MAX` times.
 pub(super) async fn release(
     link: &Link,
     lease: (&LockName, OwnerId),
@@ -210,7 +211,7 @@ pub(super) async fn release(
         match ask_release(link, lease, *version, &mut has_strays).await? {
             None => return Ok(()),
             present => {
-                // The store has versions, and none is 0. So the copies of such a request free nothing either.
+                // No lease has version 0, so the copies of a request that names it free nothing either.
                 has_strays &= *version != Some(0);
                 *version = present;
             }
@@ -222,7 +223,7 @@ pub(super) async fn release(
 
 /// Removes whatever the owner has: no other process knows it.
 pub(super) async fn give_back(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
-    // Usually `lost`, which need not wait for a request at a frozen server.
+    // The usual answer is `lost`, which need not wait for an earlier request at a frozen server.
     Ok(link.post::<Released>("release", &owned(name, owner)).await.map(drop)?)
 }
 
@@ -286,8 +287,8 @@ fn not_released(failed: Failed, name: &LockName) -> Error {
     }
 }
 
-/// For an owner that has no lease any more, and whose earlier request may still be granted. Releases twice more in the background,
-/// the last time when any call of a running server to its store has ended.
+/// Cleans up for an owner that has no lease any more, but whose earlier request may still be granted.
+/// Releases in the background after 1 s, and again 5 s later, when any call of a running server to its store has ended.
 pub(super) fn release_strays(link: &Arc<Link>, name: &LockName, owner: OwnerId) {
     let (link, name) = (Arc::downgrade(link), name.clone());
     drop(tokio::spawn(async move {

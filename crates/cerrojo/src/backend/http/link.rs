@@ -1,7 +1,15 @@
 //! Gets the answer to one call from any server.
 //!
 //! Behind a load balancer, each request may reach a server that is frozen. So a request that may be repeated is not given up when
-//! it is late. It gets copies, and the first answer counts.
+//! it is late. It gets copies, and the first answer counts. A *stray* is a request that has had no answer, and may still act.
+//!
+//! Copies must not multiply the load of a server that is only slow. So a request is not late before twice the delay of the
+//! slowest recent answer, and only `COPYING_MAX` calls send copies at a time.
+//!
+//! An acquire is *put off* when a server says that its store has not answered. Copies then follow within `PUT_OFF_GAP_MAX`,
+//! whatever the recent delays, which costs a locker up to about 170 requests a second. With more than about ten servers, or more
+//! than `COPYING_MAX` such calls, a grant that takes over 3 s can still go unheard. Copies at a frozen server stay open until
+//! the call ends: about 160 with `call_limit_ms=30000`.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -61,11 +69,11 @@ pub(super) struct Plan {
 /// What a second request of a call does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Repeat {
-    /// It may do harm. So it is sent only if the first certainly did nothing.
+    /// A second request may do harm. So it is sent only if the first certainly did nothing.
     Harmful,
-    /// It gets the same answer.
+    /// A second request gets the same answer as the first.
     Same,
-    /// It is refused if the first has succeeded. So a refusal waits for the answers to all others.
+    /// A second request is refused if the first has succeeded. So a refusal waits for the answers to all others.
     Refused,
 }
 
@@ -141,7 +149,7 @@ impl Link {
         Ok(info)
     }
 
-    /// The same servers, with no connection yet.
+    /// A link to these servers that has no connection yet.
     pub(super) fn anew(&self) -> Self {
         Self::new(self.config.clone(), self.servers.anew())
     }
@@ -188,7 +196,7 @@ impl Link {
         Ok(self.ask(|_| Call::post(path, body), plan).await?.value)
     }
 
-    /// After a failure the same server gets a second try, with its files read anew.
+    /// Makes one call, with retries and copies as `plan` allows. A retry reads the files of the credentials anew.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         call: impl Fn(Attempt) -> Call,
@@ -235,16 +243,17 @@ struct Asking<'a> {
     link: &'a Link,
     plan: Plan,
     start: Instant,
-    /// Without an extension.
+    /// The end of the time limit, without an extension.
     first_end: Instant,
     last: Sent,
-    /// From the first that was sent because the one before was late.
+    /// The permit to send copies. It is taken for the first copy of a late request.
     copying: Option<SemaphorePermit<'a>>,
-    /// The next copy follows so long after this. At even gaps, a balancer that takes turns could send all to the same server.
+    /// An instant, and the time from it to the next copy. At even gaps, a round-robin balancer could send all copies to one
+    /// server.
     gap: (Instant, Duration),
     failures: usize,
     retry_at: Option<Instant>,
-    /// Whether one has failed with an unknown outcome.
+    /// Whether a request has failed with an unknown outcome.
     may_have_acted: bool,
     /// Whether a server has said that it has no answer from its store yet.
     is_put_off: bool,
@@ -287,7 +296,8 @@ impl<'a> Asking<'a> {
         self.retry_at.unwrap_or_else(|| self.copy_at()).min(self.end())
     }
 
-    /// The first copy goes out after a quarter of the time limit, and each further one after a sixteenth at most.
+    /// When the next copy is due. The first goes out after a quarter of the time limit, and each further one after a sixteenth at
+    /// most. Copies end with the time limit, which a waiter extends by up to 30 s while answers come.
     fn copy_at(&self) -> Instant {
         if self.plan.limit.is_none() || !self.plan.may_repeat() {
             return NEVER;
@@ -299,7 +309,7 @@ impl<'a> Asking<'a> {
         }
     }
 
-    /// An error: the time limit has passed.
+    /// Whether a retry or a copy is due. Fails when the time limit has passed.
     fn is_time_for_another(&mut self) -> Result<bool, Failed> {
         let now = Instant::now();
         if now >= self.end() {
@@ -366,7 +376,9 @@ impl<'a> Asking<'a> {
         (self.is_put_off, self.may_have_acted) = (true, true);
     }
 
-    /// Plans the next try. An error ends the call.
+    /// Plans the retry of a failed request, at the next server. Each server is tried once, and the first one twice, without a
+    /// pause. While servers say that they cannot serve, further tries follow after up to `PAUSE`, `TRIES_MAX` in all. A break or
+    /// prune is retried only if it did nothing. An error ends the call.
     fn failed(&mut self, sent: &Sent, error: HttpError, open: usize) -> Result<(), Failed> {
         let (servers, named) = (&self.link.servers, self.link.config.servers.len());
         let has_strays = self.may_have_acted || open > 0;

@@ -20,7 +20,8 @@ use crate::{
 
 /// The `answer_within` of a waiter. The stores want a sign of life as often.
 const USUAL: Duration = Duration::from_secs(3);
-/// The same for a newcomer, and while a server may be frozen. The sooner an answer is due, the sooner a copy follows.
+/// The `answer_within` of a first request, and while a server may be frozen. The sooner an answer is due, the sooner a copy
+/// follows.
 const QUICK: Duration = Duration::from_millis(500);
 /// How much longer a waiter waits for a busy server. Its copies at a frozen one stay open meanwhile.
 const EXTENSION_MAX: Duration = Duration::from_secs(30);
@@ -30,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 struct Series<'a> {
     link: &'a Arc<Link>,
     request: &'a Request,
-    /// From the last answer, if no other server may have been asked since.
+    /// The `resume` of the last answer, if no other server may have been asked since.
     resume: Option<String>,
     /// Whether an answer has said that the owner is in the queue.
     is_queued: bool,
@@ -51,7 +52,8 @@ pub(super) async fn acquire<T: Token>(
         Acquired::Granted(lease) => Acquired::Granted(lease.with_strays(has_strays && may_release)),
         refused => {
             if may_release && (has_strays || *request.wait() != Wait::No) {
-                // It may have a place, or a lock that was handed over as it left. If this fails, both end by themselves.
+                // The owner may have a place, or a lock that was handed over as it left. If this release fails, both end by
+                // themselves.
                 drop(Box::pin(lease::give_back(link, name, owner)).await);
             }
             if may_release && has_strays {
@@ -153,6 +155,7 @@ impl Series<'_> {
         }
     }
 
+    /// Repeats `cancel` after each `PAUSE`, until `ask` has the wait's answer or reaches the call's time limit.
     async fn cancel(&self) -> Infallible {
         let body = wire::owned(self.request.name(), self.request.owner());
         loop {
