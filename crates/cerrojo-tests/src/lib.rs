@@ -33,3 +33,7 @@ mod sharing_page {}
 #[cfg(all(doctest, feature = "fenced-value", feature = "guides"))]
 #[doc = include_str!("../../../docs/fences.md")]
 mod fences_page {}
+
+#[cfg(all(doctest, feature = "fenced-value", feature = "guides"))]
+#[doc = include_str!("../../../docs/http-fence.md")]
+mod http_fence_page {}

@@ -9,12 +9,20 @@ use crate::{
     site::{Site, comes_true, finish},
 };
 
+/// The marks of the S3 policies for a client, an operator and a fenced object.
+const POLICIES: [&str; 3] = [
+    r#"PutObject"], "Resource": "arn:aws:s3:::jobs"#,
+    r#"DeleteObject"], "Resource""#,
+    "count.probe",
+];
+
 pub(crate) fn page() -> Page {
     Page::new(
         "docs/backends/bucket.md",
         &[&Cloud::ALL.map(Cloud::program)[..], &["strace"]].concat(),
     )
     .test(["store init"], a_job_runs_once_in_each_kind_of_bucket)
+    .test(POLICIES, the_policies_are_json)
     .test([], ls_lists_what_is_held)
     .test([], a_write_in_a_folder_counts_only_after_its_sync)
     .test([], a_dead_holder_does_not_block_a_job_that_never_waits)
@@ -65,6 +73,13 @@ fn a_job_runs_once_in_each_kind_of_bucket([script]: [&str; 1]) {
         check(&site, &(exports + script));
     }
     check(&Site::new(), &script.replace("=s3://jobs/locks", "=file://$PWD/locks"));
+}
+
+/// The test program `bucket` of `cerrojo-tests` tries these policies on MinIO.
+fn the_policies_are_json(policies: [&str; 3]) {
+    for policy in policies {
+        serde_json::from_str::<serde_json::Value>(policy).unwrap();
+    }
 }
 
 fn ls_lists_what_is_held([]: [&str; 0]) {

@@ -1,4 +1,4 @@
-//! The scripts of docs/fences.md. Each works under a fresh grant, and is refused under an old one.
+//! The scripts of docs/fences.md and docs/http-fence.md. Each works under a fresh grant, and is refused under an old one.
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
@@ -25,8 +25,7 @@ shop.serve_forever()
 ";
 
 pub(crate) fn page() -> Page {
-    let programs =
-        ["curl", "etcd", "etcdctl", "jq", "pip3", "postgres", "redis-server", "zkServer.sh"];
+    let programs = ["etcd", "etcdctl", "jq", "pip3", "postgres", "redis-server", "zkServer.sh"];
     Page::new("docs/fences.md", &[&programs[..], &Cloud::ALL.map(Cloud::program)].concat())
         .with_rust_in_doctests()
         .test(["fence write count", "run --shared"], a_file_is_counted_up_and_read)
@@ -36,10 +35,15 @@ pub(crate) fn page() -> Page {
         .test(["fence.lua", "user shop"], python_fences_a_key)
         .test(["psycopg"], python_passes_a_fence_table)
         .test(["fence sql", "PGOPTIONS"], an_unchanged_program_passes_a_trigger)
-        .test(["fence proxy", "Fencing-Token"], curl_passes_the_proxy)
         .test(["lock_guard"], psql_makes_a_guarded_transaction)
         .test(["etcdctl txn"], etcdctl_makes_a_guarded_write)
         .test(["KazooClient"], kazoo_makes_a_guarded_write)
+}
+
+pub(crate) fn http_page() -> Page {
+    Page::new("docs/http-fence.md", &["curl", "python3"])
+        .with_rust_in_doctests()
+        .test(["fence proxy", "Fencing-Token"], curl_passes_the_proxy)
 }
 
 /// Runs the script with an old token in place of each that `cerrojo run` gives.

@@ -34,6 +34,7 @@ fn main() -> ExitCode {
     arguments.test_threads.get_or_insert(4);
     let pages = vec![
         fences::page(),
+        fences::http_page(),
         bucket::page(),
         worker::page(),
         web_service::page(),

@@ -1,4 +1,4 @@
-//! The policies that docs/operations/bucket.md prints, each for a user of MinIO who has no other rights.
+//! The policies that docs/backends/bucket.md prints, each for a user of MinIO who has no other rights.
 
 use cerrojo::{
     Break,
@@ -13,7 +13,7 @@ use libtest_mimic::Trial;
 
 use crate::site::{JOB, Servers, Site, grant, granted, on, patient, request, request_for};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operations/bucket.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/backends/bucket.md");
 
 pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     on!(
