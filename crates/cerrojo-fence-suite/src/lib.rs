@@ -25,8 +25,6 @@
 
 mod cases;
 mod harness;
-mod journal;
-mod process;
 mod protocol;
 mod site;
 mod suite;

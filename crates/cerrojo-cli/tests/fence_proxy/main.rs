@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 #![cfg(target_os = "linux")]
 
-mod answers;
 mod forwarding;
 mod site;
 mod suite;
@@ -20,10 +19,10 @@ fn main() -> ExitCode {
     }
     let own = named! {
         |name, proof| Trial::test(name, proof);
-        answers::the_service_is_not_told_that_it_may_end_an_answer_by_closing,
-        answers::only_the_service_ends_an_answer_without_a_length,
-        answers::a_service_that_ends_no_answer_by_itself_can_be_asked_to_close,
-        answers::an_answer_without_a_length_can_be_refused,
+        turns::the_service_is_not_told_that_it_may_end_an_answer_by_closing,
+        turns::only_the_service_ends_an_answer_without_a_length,
+        turns::a_service_that_ends_no_answer_by_itself_can_be_asked_to_close,
+        turns::an_answer_without_a_length_can_be_refused,
         forwarding::a_state_folder_refuses_other_segments,
         turns::a_resource_is_reopened_by_its_listed_name_or_by_a_path,
         forwarding::a_request_and_its_answer_pass_unchanged,
@@ -40,7 +39,7 @@ fn main() -> ExitCode {
     let suite = Suite::of(suite::BehindProxy).repeating_faults(rounds(1, 20)).trials();
     let tls = named! {
         |name, proof| Trial::test(name, proof);
-        answers::tls_that_is_cut_ends_only_an_answer_with_a_length,
+        turns::tls_that_is_cut_ends_only_an_answer_with_a_length,
     };
     let tls = Group::waiting("tls", tls).needs("python3");
     cerrojo_tests::run([Group::waiting("proxy", own), tls, Group::busy("suite", suite, 3)])

@@ -1,14 +1,15 @@
-//! What the answers of a server, or of a gateway in front of it, mean.
+//! How the client reads a server's errors and lists, and the answers of a gateway in front of it.
 
 use std::collections::HashSet;
 
 use cerrojo::{
     ErrorKind::{Invalid, Unavailable},
+    LockName,
     backend::bucket::Bucket,
     spi::{Backend, Inspect, Lease, Request},
 };
-use cerrojo_testbed::{Cloud, Fault};
-use cerrojo_tests::{Outcome, check_error, connected, kind, ttl};
+use cerrojo_testbed::{BucketServer, Cloud, Fault};
+use cerrojo_tests::{Outcome, check_error, connected, kind, test, ttl};
 use libtest_mimic::Trial;
 
 use crate::site::{JOB, Servers, Site, builder, grant, granted, is_refused, on, request};
@@ -160,5 +161,39 @@ async fn each_write_to_s3_has_a_checksum(site: Site) -> Outcome {
         let write = site.relay.take_requests().into_iter().find(|request| request.method == "PUT");
         assert_eq!(write.unwrap().header("x-amz-checksum-sha256").is_some(), has_one, "{setting}");
     }
+    Ok(())
+}
+
+/// The list of held locks, on servers that sort and skip keys in their own ways.
+pub(crate) fn listing_tests(servers: &Servers) -> Vec<Trial> {
+    let by_folders = test("gs::a_list_by_folders_skips_no_name", async || {
+        pages_of_any_size_list_each_name(Site::on(BucketServer::with_folders()?.into()).await?)
+            .await
+    });
+    on!(servers, Cloud::ALL, pages_of_any_size_list_each_name).chain([by_folders]).collect()
+}
+
+/// A name of 125 bytes has the key `A.json`, and a longer one `A/B.json`.
+async fn pages_of_any_size_list_each_name(site: Site) -> Outcome {
+    let client = site.relayed().await?;
+    let long = [124, 125, 126, 127, 250, 251].map(|length| "x".repeat(length));
+    let names = ["a"].into_iter().chain(long.iter().map(String::as_str)).chain(["y"]);
+    let names: Vec<LockName> = names.map(str::parse).collect::<Result<_, _>>()?;
+    for name in &names {
+        granted(&client, &Request::new(name.clone(), ttl(600_000))).await?;
+    }
+    site.methods();
+    for size in [9, 1, 2] {
+        let mut listed: Vec<LockName> = Vec::new();
+        for _ in 0..names.len().div_ceil(size) {
+            let page = client.list(listed.last(), size).await?;
+            listed.extend(page.into_iter().map(|holder| holder.name));
+        }
+        let lengths: Vec<_> = listed.iter().map(|name| name.as_str().len()).collect();
+        assert!(listed == names, "pages of {size} have names of {lengths:?} bytes");
+    }
+    // SeaweedFS lists nothing after a key that is not below the prefix.
+    let first = site.relay.take_requests().remove(0).target;
+    assert!(!first.contains("start"), "{first}");
     Ok(())
 }

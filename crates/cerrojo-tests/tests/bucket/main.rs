@@ -6,7 +6,6 @@ mod costs;
 mod credentials;
 mod faults;
 mod fence;
-mod listing;
 mod property;
 mod refresh;
 mod rights;
@@ -26,7 +25,7 @@ fn main() -> ExitCode {
             costs::tests,
             credentials::tests,
             answers::tests,
-            listing::tests,
+            answers::listing_tests,
             rights::tests,
         ];
         let quick = all.into_iter().flat_map(|tests| tests(&servers));
