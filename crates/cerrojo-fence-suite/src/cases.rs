@@ -123,7 +123,7 @@ fn a_lost_state_loses_no_write_and_rises_again(site: &mut Site) -> Result<(), Fa
     site.read_last()
 }
 
-/// The first digits of a token are a smaller token. To remove the damaged state is the repair.
+/// The first digits of a token would read as a smaller token. An operator repairs the fence by removing its state.
 // Proves: fence
 fn a_state_that_is_cut_short_admits_no_stale_token(site: &mut Site) -> Result<(), Failure> {
     let (mut older, mut newer) = (site.writer()?, site.writer()?);
@@ -137,11 +137,12 @@ fn a_state_that_is_cut_short_admits_no_stale_token(site: &mut Site) -> Result<()
 }
 
 const PROCESSES: usize = 16;
-/// In a round, before the restart, and as many after it.
+/// How many processes a round kills before the storage's restart, and again after it.
 const KILLS: usize = 3;
 /// How many writes are accepted, and how many refused, between two faults.
 const WRITES: usize = 4;
 
+/// Many processes that take the lock from each other, and go on writing with their old guards.
 struct Crowd<'a> {
     site: &'a mut Site,
     processes: Vec<Process>,

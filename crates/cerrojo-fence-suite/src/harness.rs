@@ -11,13 +11,13 @@ pub type Failure = Box<dyn Error + Send + Sync>;
 pub trait Harness: Clone + Send + Sync + 'static {
     /// The storage, as the test's process has it.
     type Storage: Storage;
-    /// The way to it, as a client's process has it.
+    /// A connection to the storage, in a client's process.
     type Client: Client;
 
-    /// The first half of its tests' names. No two harnesses of a program have the same.
+    /// The prefix of the tests' names. Each harness of a program needs its own.
     fn name(&self) -> String;
 
-    /// The cases that need more are left out.
+    /// What this fence can do. Cases that need another capability are left out.
     fn capabilities(&self) -> &[Capability];
 
     /// A storage that nobody else uses, and whose fence has admitted no token. It may block.
@@ -35,7 +35,7 @@ pub trait Harness: Clone + Send + Sync + 'static {
     fn open(&self, address: &str) -> impl Future<Output = Result<Self::Client, Failure>>;
 }
 
-/// What some fences have.
+/// An ability that only some fences have, and that some cases need.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capability {

@@ -19,6 +19,19 @@
 //! # }
 //! ```
 //!
+//! | Case | What happens |
+//! |---|---|
+//! | A crowd | 16 processes write with fresh and stale tokens. Some are killed, and the storage is restarted. |
+//! | A late write | Holder 34 reads, 33 writes late, and 34 writes. The storage is restarted in between. |
+//! | A stopped client | A client is frozen between the check and the write, while a newer one comes. |
+//! | Rising tokens | Token 10 refuses token 9, also after a restart. |
+//! | Readers | Readers refuse older writers, but not each other. |
+//! | Another store | A greater token of another store is refused. |
+//! | A lost state | No write is lost, and the holder's next access raises the fence again. |
+//! | A truncated state | No stale token is admitted. |
+//!
+//! A fence in the lock's own store has no state, and runs only the first three cases.
+//!
 //! A case is left out only for a named [`Capability`]. No case knows any fence. Its tokens stay below 2^53, so test
 //! larger ones yourself. Linux only.
 #![cfg(target_os = "linux")]

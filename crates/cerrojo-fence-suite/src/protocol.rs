@@ -1,11 +1,11 @@
-//! The lines between the test's process and its clients.
+//! The orders that the test's process sends to its clients, and their answers. Each is one line of text.
 
 /// The first argument of a client. The others: the harness, the storage, the lock's store, and the client's history.
 pub(crate) const CHILD: &str = "--fence-suite-child";
 
 /// Breaks the lock, and takes it.
 pub(crate) const TAKE_OVER: &str = "take over";
-/// The same as a reader.
+/// Breaks the lock, and takes it as a reader.
 pub(crate) const TAKE_SHARED: &str = "take shared";
 /// Takes the lock beside the readers who have it.
 pub(crate) const JOIN_READERS: &str = "join readers";
@@ -22,6 +22,6 @@ pub(crate) const CROWD: &str = "crowd ";
 
 pub(crate) const OK: &str = "ok";
 pub(crate) const REFUSED: &str = "refused";
-/// The reason follows.
+/// The outcome is unknown. The reason follows this prefix.
 pub(crate) const UNKNOWN: &str = "unknown: ";
 pub(crate) const CHECKED: &str = "checked";

@@ -44,7 +44,7 @@ impl Site {
         Ok(Self { storage, rounds, harness, folder, histories: Vec::new() })
     }
 
-    /// Starts a new client. Each has a history of its own, because a kill may tear a line.
+    /// The command that starts a new client. Each client has its own history file, because a kill may tear a line.
     pub(crate) fn command(&mut self) -> Result<Command, Failure> {
         let history = self.folder.path().join(format!("client-{}.jsonl", self.histories.len() + 1));
         let own_store = || format!("local:{}", self.folder.path().join("locks").display());
@@ -105,7 +105,7 @@ impl Site {
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Killed when dropped.
+/// A client's process, which is killed when this value is dropped.
 pub(crate) struct Process(Child);
 
 /// A client that is told each step.
@@ -115,7 +115,7 @@ pub(crate) struct Actor {
 }
 
 impl Process {
-    /// Its lines go to `listener`.
+    /// Starts the process, and sends each line of its output to `listener`.
     pub(crate) fn start(mut command: Command, listener: Sender<String>) -> Result<Self, Failure> {
         let mut process = Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
         let lines = BufReader::new(process.0.stdout.take().ok_or("no output")?).lines();

@@ -23,7 +23,7 @@ use crate::{
 };
 
 const LOCK: &str = "value";
-/// After an unknown outcome, so that a storage that restarts is not flooded.
+/// The pause after an unknown outcome, so that a storage that restarts is not flooded.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long a client tries to get the lock when it is told to.
 const TAKE_LIMIT: Duration = Duration::from_secs(60);
@@ -234,6 +234,7 @@ fn say(line: &str) {
     drop(io::stdout().write_all(format!("{line}\n").as_bytes()));
 }
 
+/// One client's part of the history.
 struct Journal {
     file: HistoryFile,
     client: String,
@@ -260,7 +261,7 @@ impl Journal {
         self.file.add(&[Event::Ask(ask)]).map(|()| value)
     }
 
-    /// Of the last call. `Ok` has what was read.
+    /// Records the answer to the last call. `Ok` has what was read.
     fn answer(&self, result: Result<Option<&str>, &Rejection>) -> io::Result<()> {
         let (outcome, value, why) = match result {
             Ok(value) => (Outcome::Ok, value.map(|value| Value(value.to_owned())), None),

@@ -91,7 +91,7 @@ pub(crate) fn unreliable_api(charges: Charges) -> Router {
     Router::new().route("/", post(charge))
 }
 
-/// Returns its URL.
+/// Starts the API, and returns its URL.
 pub(crate) async fn start(api: Router) -> Result<String, Error> {
     let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}/", socket.local_addr()?);

@@ -4,7 +4,7 @@
 //!
 //! It makes the store's tables and a table `example_visit`, and adds one row to that.
 
-use cerrojo::{FencedGuard, Locker, backend::postgres::Postgres};
+use cerrojo::{FencedGuard, FencedLocker, backend::postgres::Postgres};
 use sqlx::{AssertSqlSafe, PgPool, PgTransaction, postgres::PgDatabaseError};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -15,7 +15,7 @@ async fn main() -> Result<(), Error> {
     cerrojo::init_store(&url, &[]).await?;
     let (store, pool) = (Postgres::connect(&url).await?, PgPool::connect(&url).await?);
 
-    let guard = Locker::new(store.clone()).acquire("visits").await?;
+    let guard = FencedLocker::new(store.clone()).acquire("visits").await?;
     let mut transaction = begin(&store, &guard, &pool).await?;
     sqlx::query("CREATE TABLE IF NOT EXISTS example_visit (at timestamptz)")
         .execute(&mut *transaction)

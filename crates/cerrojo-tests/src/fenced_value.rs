@@ -22,7 +22,7 @@ use crate::{child::say, time::millis};
 
 pub const PATH: &str = "/value";
 
-/// It has no lock, and writes a moment after the request has come. So only the fence keeps requests in order.
+/// The service has no lock, and writes a moment after the request has come. So only the fence keeps requests in order.
 pub fn service(folder: &Path) -> Router {
     static DRAFTS: AtomicU64 = AtomicU64::new(0);
     let (file, same) = (folder.join("value"), folder.join("value"));

@@ -24,7 +24,7 @@ use tempfile::TempDir;
 /// Longer than anything takes on a busy machine; it only bounds a test that fails.
 const LONG: Duration = Duration::from_secs(60);
 
-/// What a test waits for a fence that it expects to be held.
+/// How long a test waits at a fence that it expects to be busy.
 const SHORT: Duration = Duration::from_millis(100);
 
 type Proof = fn() -> Result<(), Failed>;
@@ -49,7 +49,7 @@ const TESTS: &[(&str, Proof)] = &tests![
     a_file_without_a_state_has_admitted_nothing,
     a_link_is_refused_and_nothing_is_written_through_it,
     a_log_with_two_names_takes_no_record_by_either,
-    who_waits_at_a_side_file_that_is_removed_takes_turns_at_the_next,
+    a_waiter_whose_lock_file_is_removed_waits_for_the_new_one,
     modes_are_kept_and_nothing_is_left_lying_about,
     a_change_that_panics_changes_nothing_and_lets_others_in,
 ];
@@ -92,7 +92,7 @@ fn token(number: u64) -> PresentedToken {
     number.try_into().unwrap()
 }
 
-/// What the file holds after an update by this token: as long as a few pages, and whole or not.
+/// The contents that this token writes. They span a few pages, so that a partial write shows.
 fn page(number: u64) -> Vec<u8> {
     let length = usize::try_from(number * 7919 % 20_000).unwrap();
     format!("{number}:{}:{number}", "x".repeat(length)).into_bytes()
@@ -121,8 +121,8 @@ fn role(words: &[String]) {
             ["read", path] => read(&FencedFile::at(path)).await,
             ["append", path] => append(&FencedLog::at(path)).await,
             ["enter", path, number] => enter(&FencedFile::at(path), number.parse().unwrap()).await,
-            ["crowd", path, turns] => updates(path, turns.parse().unwrap()).await,
-            ["log-crowd", path, turns] => appends(path, turns.parse().unwrap()).await,
+            ["crowd", path, cycles] => updates(path, cycles.parse().unwrap()).await,
+            ["log-crowd", path, cycles] => appends(path, cycles.parse().unwrap()).await,
             _ => panic!("no role {words:?}"),
         }
     });
@@ -162,7 +162,7 @@ async fn append(log: &FencedLog) {
     }
 }
 
-/// Stays within an update until somebody says a word.
+/// Stays inside an update until a line arrives on stdin.
 async fn enter(file: &FencedFile, number: u64) {
     let change = move |_: Option<&[u8]>| {
         say("inside");
@@ -176,12 +176,12 @@ async fn enter(file: &FencedFile, number: u64) {
 }
 
 /// Adds one line for each update that is admitted, and comes with an older token after each.
-async fn updates(path: &str, turns: usize) {
+async fn updates(path: &str, cycles: usize) {
     let file = FencedFile::at(path).wait(LONG);
     wait_for_start();
-    for turn in 0..turns {
+    for cycle in 0..cycles {
         let number = loop {
-            let number = next_token(turn, file.state().await.unwrap().highest());
+            let number = next_token(cycle, file.state().await.unwrap().highest());
             match file.update(token(number), store(), move |old| add_line(old, number)).await {
                 Ok(()) => break number,
                 Err(FileError::Stale(_)) => {}
@@ -196,12 +196,12 @@ async fn updates(path: &str, turns: usize) {
     say("done");
 }
 
-async fn appends(path: &str, turns: usize) {
+async fn appends(path: &str, cycles: usize) {
     let log = FencedLog::at(path).wait(LONG);
     wait_for_start();
-    for turn in 0..turns {
+    for cycle in 0..cycles {
         loop {
-            let number = next_token(turn, log.state().await.unwrap().highest());
+            let number = next_token(cycle, log.state().await.unwrap().highest());
             match log.append(token(number), store(), *b"line").await {
                 Ok(()) => break,
                 Err(FileError::Stale(_)) => {}
@@ -218,8 +218,8 @@ fn wait_for_start() {
 }
 
 /// As if every fourth update were the first under a new grant.
-fn next_token(turn: usize, highest: u64) -> u64 {
-    (highest + u64::from(turn.is_multiple_of(4))).max(1)
+fn next_token(cycle: usize, highest: u64) -> u64 {
+    (highest + u64::from(cycle.is_multiple_of(4))).max(1)
 }
 
 fn add_line(old: Option<&[u8]>, number: u64) -> Vec<u8> {
@@ -327,7 +327,7 @@ fn check_file_after_readers(file: &FencedFile, last: u64) -> u64 {
     state.highest()
 }
 
-/// A power loss may spare a change that nobody has synced; never the file without the fence, which was synced before.
+/// Whether this round's power loss keeps a change that was not synced. The fence is always synced before the file.
 fn spare(round: usize, name: &Path) -> bool {
     match round % 3 {
         1 => name.ends_with("data.fence"),
@@ -400,7 +400,7 @@ fn a_frozen_client_holds_others_off_until_their_deadline_and_corrupts_nothing() 
     thawed(&path)
 }
 
-/// One that wakes up again was never overtaken: nobody could pass.
+/// A frozen client that wakes up can finish its update, because nobody could pass the fence meanwhile.
 fn thawed(path: &Path) -> Result<(), Failed> {
     let mut inside = Process::spawn(&mut child("enter", path, &["4"]))?;
     assert_eq!(inside.line(LONG)?, "inside");
@@ -411,10 +411,10 @@ fn thawed(path: &Path) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Sixteen children that start at once and each do as many turns.
-fn run_crowd(role: &str, path: &Path, turns: usize) -> Result<usize, Failed> {
+/// Starts sixteen children at once. Each makes `cycles` writes.
+fn run_crowd(role: &str, path: &Path, cycles: usize) -> Result<usize, Failed> {
     const CHILDREN: usize = 16;
-    let spawn = |_| Process::spawn(&mut child(role, path, &[&turns.to_string()]));
+    let spawn = |_| Process::spawn(&mut child(role, path, &[&cycles.to_string()]));
     let mut children = (0..CHILDREN).map(spawn).collect::<Result<Vec<_>, _>>()?;
     for child in &mut children {
         assert_eq!(child.line(LONG)?, "ready");
@@ -425,7 +425,7 @@ fn run_crowd(role: &str, path: &Path, turns: usize) -> Result<usize, Failed> {
     for child in &children {
         assert_eq!(child.line(LONG * 10)?, "done");
     }
-    Ok(CHILDREN * turns)
+    Ok(CHILDREN * cycles)
 }
 
 // Proves: fence
@@ -530,7 +530,7 @@ fn a_link_is_refused_and_nothing_is_written_through_it() -> Result<(), Failed> {
     Ok(())
 }
 
-/// Whether the link leads to a file or to nothing.
+/// A symbolic link is refused, whether its target exists or not.
 fn refused_behind_a_link(name: &str, behind: Option<&[u8]>) -> Result<(), Failed> {
     let (folder, path) = place();
     let (link, target) = (folder.path().join(name), folder.path().join("target"));
@@ -545,7 +545,7 @@ fn refused_behind_a_link(name: &str, behind: Option<&[u8]>) -> Result<(), Failed
     Ok(())
 }
 
-/// As by `cp -al`, or by a tool that finds equal files.
+/// A second hard link comes from `cp -al`, or from a tool that merges equal files.
 // Proves: fence
 fn a_log_with_two_names_takes_no_record_by_either() -> Result<(), Failed> {
     let [(_here, one), (_there, other)] = [place(), place()];
@@ -565,7 +565,7 @@ fn a_log_with_two_names_takes_no_record_by_either() -> Result<(), Failed> {
     Ok(())
 }
 
-fn who_waits_at_a_side_file_that_is_removed_takes_turns_at_the_next() -> Result<(), Failed> {
+fn a_waiter_whose_lock_file_is_removed_waits_for_the_new_one() -> Result<(), Failed> {
     let (_folder, path) = place();
     let side = path.with_extension("fence.lock");
     let locked = || -> io::Result<fs::File> {
@@ -576,7 +576,7 @@ fn who_waits_at_a_side_file_that_is_removed_takes_turns_at_the_next() -> Result<
     let first = locked()?;
     let file = FencedFile::at(&path).wait(LONG);
     let waiting = std::thread::spawn(move || block_on(file.update(token(1), store(), |_| page(1))));
-    // Whether it is there by then or not, it must not come in.
+    // The waiter must stay out, whether or not it has reached the lock file by then.
     block_on(cerrojo::clock::sleep(SHORT));
     fs::remove_file(&side)?;
     let second = locked()?;
@@ -588,7 +588,7 @@ fn who_waits_at_a_side_file_that_is_removed_takes_turns_at_the_next() -> Result<
     Ok(())
 }
 
-/// As into a container: there the fence would be another one. The mount goes with the disk.
+/// A file that is mounted alone into a container would have another fence there. The mount ends with the test's disk.
 // Proves: fence
 fn what_is_mounted_without_its_folder_is_refused() -> Result<(), Failed> {
     let disk = Disk::new(1024 * 1024)?;
@@ -649,7 +649,7 @@ fn a_change_that_panics_changes_nothing_and_lets_others_in() -> Result<(), Faile
 
 // Disks.
 
-/// The update fails with an error of this kind, and nothing is other than before.
+/// Checks that the update fails with an error of this kind, and changes nothing.
 #[track_caller]
 fn assert_refused(path: &Path, kind: ErrorKind) {
     let (before, state) =

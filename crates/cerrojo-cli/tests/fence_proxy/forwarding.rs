@@ -77,7 +77,7 @@ pub(crate) fn a_state_folder_refuses_other_segments() -> Outcome {
         command
     };
     let code = |options| Outcome::Ok(Process::spawn(&mut proxy(options))?.wait(LONG)?.code());
-    // A start that fails fixes no value.
+    // A start that fails does not record its `--segments`.
     let taken = std::net::TcpListener::bind("127.0.0.1:0")?;
     let mut failing = crate::site::fence(home.path());
     failing.args(["proxy", "--state", "fences", "--to", &format!("http://{}", nobody.address())]);

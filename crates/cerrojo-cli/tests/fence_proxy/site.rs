@@ -14,7 +14,7 @@ use tempfile::TempDir;
 pub(crate) const STORE: &str = "0a1b2c3d4e5f60718293a4b5c6d7e8f9";
 pub(crate) const DONE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone";
 
-/// `cerrojo fence`, at home in this folder.
+/// The command `cerrojo fence`, with this folder as its home.
 pub(crate) fn fence(home: &Path) -> Command {
     let mut command = Command::new("env");
     command.env_clear().env("HOME", home).current_dir(home);
@@ -79,7 +79,7 @@ impl Site {
         Ok(arrival)
     }
 
-    /// The same without reading its body.
+    /// The next request that reaches the service, with its body still unread.
     pub(crate) fn arrival_of_head(&self) -> Outcome<Arrival> {
         let mut accepted = None;
         block_until("a request reaches the service", || {

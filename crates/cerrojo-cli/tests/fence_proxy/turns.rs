@@ -152,7 +152,7 @@ pub(crate) fn the_service_is_not_told_that_it_may_end_an_answer_by_closing() -> 
     let site = Site::new("", &["--wait", "0s"])?;
     let client = site.put("/a", 33)?;
     let request = site.arrival()?;
-    // As servers do that leave out the chunks for a client that closes.
+    // Some servers send no chunks to a client that asks them to close. This service does so too.
     let may_close = request.head.to_ascii_lowercase().contains("connection: close");
     let start =
         if may_close { "\r\nhalf" } else { "Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n" };

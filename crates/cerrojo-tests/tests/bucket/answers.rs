@@ -150,7 +150,7 @@ async fn a_400_that_lasts_gets_advice_that_fits(site: Site) -> Outcome {
     Ok(())
 }
 
-/// Amazon wants one in a bucket with Object Lock.
+/// Amazon demands a checksum in a bucket with Object Lock.
 async fn each_write_to_s3_has_a_checksum(site: Site) -> Outcome {
     for (setting, has_one) in [("", true), ("WHEN_SUPPORTED", true), ("when_required", false)] {
         let variables =

@@ -68,7 +68,7 @@ async fn refusals_409_429_and_503_are_ridden_out(site: Site) -> Outcome {
     Ok(())
 }
 
-/// For a name that is new, and for one that is free.
+/// Tests both a name that has no object yet and one whose object is free.
 // Proves: unknown-outcome
 async fn a_late_acquire_finds_that_it_was_given_back(site: Site) -> Outcome {
     let (client, other) = (site.relayed().await?, site.direct().await?);
@@ -263,14 +263,14 @@ async fn falling_ttls_do_not_prolong_the_longest(site: Site) -> Outcome {
 /// Three clients hand the lock on at once, and the last one keeps it.
 async fn one_write_a_second_is_ridden_out() -> Outcome {
     let site = Site::on(BucketServer::rate_limited()?.into()).await?;
-    let take_turn = async |_| {
+    let hold_once = async |_| {
         let locks = Locker::new(site.relayed().await?);
         let guard = locks.acquire(JOB).wait(LONG).await?;
         let token = guard.token().get();
         guard.release().await?;
         Outcome::Ok(token)
     };
-    let mut tokens = try_join_all((0..3).map(take_turn)).await?;
+    let mut tokens = try_join_all((0..3).map(hold_once)).await?;
     tokens.sort_unstable();
     assert_eq!(tokens, [0, 1, 2].map(|later| tokens[0] + later));
     let locks = Locker::new(builder(&site.relayed_url("")).poll(millis(500)).connect().await?);

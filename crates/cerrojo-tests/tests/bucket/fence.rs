@@ -114,7 +114,7 @@ async fn a_change_is_made_once_whatever_its_answer_says(site: Site) -> Outcome {
     Ok(())
 }
 
-/// The newer holder has built on it before the writer looks.
+/// A newer holder builds on the change before its writer reads the object again.
 // Proves: unknown-outcome
 async fn a_change_that_was_made_is_not_called_stale(site: Site) -> Outcome {
     let [relayed, direct] = site.object()?;
@@ -133,7 +133,7 @@ async fn a_change_that_was_made_is_not_called_stale(site: Site) -> Outcome {
     Ok(())
 }
 
-/// By the time of that answer, the head may no longer name the change that has won.
+/// By the time that a slow refusal arrives, the head may no longer name the change that has won.
 async fn a_write_that_has_lost_is_made_again_before_its_answer_comes(site: Site) -> Outcome {
     let [relayed, direct] = site.object()?;
     direct.under(grant(1)).write("").await?;

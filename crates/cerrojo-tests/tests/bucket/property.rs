@@ -20,7 +20,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use crate::site::{JOB, Servers, Site, on, patient};
 
 const CLIENTS: u64 = 4;
-const TURNS: u64 = 5;
+const CYCLES: u64 = 5;
 
 pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     on!(servers, Cloud::ALL, lost_replies_and_repeated_requests_break_no_promise).collect()
@@ -65,12 +65,12 @@ async fn play(site: &Site, seed: u64) -> Outcome<Vec<Hold>> {
         try_join_all((0..CLIENTS).map(|_| patient(&site.relayed_url("")).connect())).await?;
     site.relay.follow(random_faults(seed));
     let is_over = AtomicBool::new(false);
-    let turns = clients
+    let cycles = clients
         .into_iter()
         .zip(0..)
-        .map(|(client, number)| take_turns(client, &object, seed * CLIENTS + number));
+        .map(|(client, number)| run_cycles(client, &object, seed * CLIENTS + number));
     let work = async {
-        let holds = try_join_all(turns).await;
+        let holds = try_join_all(cycles).await;
         is_over.store(true, Ordering::Relaxed);
         holds
     };
@@ -99,10 +99,10 @@ fn random_faults(seed: u64) -> impl FnMut(&Request) -> Fault {
     }
 }
 
-async fn take_turns(client: Bucket, object: &FencedObject, seed: u64) -> Outcome<Vec<Hold>> {
+async fn run_cycles(client: Bucket, object: &FencedObject, seed: u64) -> Outcome<Vec<Hold>> {
     let (locks, mut random, mut holds) =
         (Locker::new(client), StdRng::seed_from_u64(seed), Vec::new());
-    for _ in 0..TURNS {
+    for _ in 0..CYCLES {
         let share = if random.random_ratio(1, 3) { Share::Shared } else { Share::Exclusive };
         let request = locks.acquire(JOB).share(share).ttl(ttl(1_000)).behind_own_holds();
         let guard = match request.wait(LONG * 3).await {
@@ -121,7 +121,7 @@ async fn take_turns(client: Bucket, object: &FencedObject, seed: u64) -> Outcome
             Err(other) => return Err(other.into()),
         };
         to = to.max(guard.valid_until());
-        // One in eight dies, and would have gone on for its whole validity.
+        // One holder in eight never releases. Its hold counts until the end of its validity.
         if random.random_ratio(1, 8) {
             let is_detached = guard.detach().await.is_ok();
             to = if is_detached { to } else { None };

@@ -76,7 +76,7 @@ pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Mood {
-    /// It issues credentials that last for so many seconds.
+    /// The provider issues credentials that last this many seconds.
     Issues(u64),
     Fails(u16, &'static str),
     Hangs,
@@ -171,7 +171,7 @@ impl Provider {
         Bucket::builder(&url).variables(self.variables(way)).connect().await
     }
 
-    fn turn(&self, mood: Mood) {
+    fn set_mood(&self, mood: Mood) {
         let mut state = self.state.0.lock().unwrap();
         (state.mood, state.asked) = (mood, 0);
         self.state.1.notify_all();
@@ -288,28 +288,28 @@ async fn valid_credentials_outlast_a_refresh_that_fails_or_hangs(way: Way) -> Ou
     };
     assert!(uses("ISSUED").await);
     for mood in [Mood::Fails(403, "AccessDenied"), Mood::Hangs] {
-        provider.turn(mood);
+        provider.set_mood(mood);
         until("it refreshes", async || Ok(uses("ISSUED").await && provider.asked() > 0)).await?;
     }
     let old = provider.state.0.lock().unwrap().issued;
     assert!(uses(&format!("ISSUED{old}")).await && provider.asked() == 1);
-    provider.turn(Mood::Issues(3_600));
+    provider.set_mood(Mood::Issues(3_600));
     until("it uses the new ones", async || Ok(uses(&format!("ISSUED{}", old + 1)).await)).await
 }
 
 async fn expired_credentials_are_not_sent(site: Site) -> Outcome {
     let (site, provider) = (site.unchecked()?, Provider::start(Mood::Issues(3))?);
     let client = provider.connect(&site.relayed_url(""), Container).await?;
-    provider.turn(Mood::Fails(403, "AccessDenied"));
+    provider.set_mood(Mood::Fails(403, "AccessDenied"));
     until("they expire", async || Ok(look(&client).await.is_err())).await?;
     site.methods();
     check_error(&look(&client).await.unwrap_err(), &[Invalid], &["no credentials", "403"])?;
     assert_eq!(site.methods(), "");
-    provider.turn(Mood::Issues(3_600));
+    provider.set_mood(Mood::Issues(3_600));
     Ok(look(&client).await?)
 }
 
-/// As when this machine's clock is slow, or a key was rotated.
+/// A bucket refuses credentials early if this machine's clock is slow, or if a key was rotated.
 async fn credentials_that_the_bucket_no_longer_takes_are_replaced(site: Site) -> Outcome {
     let site = site.unchecked()?;
     for refusal in [coded!(400, "ExpiredToken"), coded!(403, "InvalidAccessKeyId")] {
@@ -321,10 +321,10 @@ async fn credentials_that_the_bucket_no_longer_takes_are_replaced(site: Site) ->
             _ => Fault::None,
         });
         // A refresh that fails brings no new credentials, so the call goes on.
-        provider.turn(Mood::Fails(503, "Busy"));
+        provider.set_mood(Mood::Fails(503, "Busy"));
         let recover = async {
             eventually("it asks again", || Ok(provider.asked() > 2)).await.unwrap();
-            provider.turn(Mood::Issues(3_600));
+            provider.set_mood(Mood::Issues(3_600));
             Ok(())
         };
         tokio::try_join!(look(&client), recover)?;
@@ -348,7 +348,7 @@ async fn a_busy_provider_is_asked_again(site: Site) -> Outcome {
         let (provider, url) = (Provider::start(Mood::Fails(status, code))?, site.relayed_url(""));
         let recover = async {
             eventually("it asks", || Ok(provider.asked() > 0)).await.unwrap();
-            provider.turn(Mood::Issues(3_600));
+            provider.set_mood(Mood::Issues(3_600));
         };
         tokio::join!(provider.connect(&url, WebIdentity), recover).0?;
     }
@@ -368,7 +368,7 @@ async fn a_program_gets_no_variable_of_the_process_but_its_path(site: Site) -> O
     Ok(())
 }
 
-/// It waits for the time limit of a refresh.
+/// This test waits for the whole time limit of a refresh.
 // Proves: time-limits
 async fn a_program_that_hangs_is_ended(site: Site) -> Outcome {
     let keys = json!({"AccessKeyId": "testbed", "SecretAccessKey": Cloud::secret()});

@@ -26,7 +26,7 @@ pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     .collect()
 }
 
-/// Of a client, of an operator, and of a fenced object.
+/// The policies for a client, for an operator, and for a fenced object.
 fn policies() -> Outcome<[String; 3]> {
     let page = std::fs::read_to_string(PAGE)?;
     let blocks = page.split("```json\n").skip(1).filter_map(|rest| rest.split_once("```"));

@@ -39,7 +39,7 @@ pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     let slow = on!(
         servers,
         just[Cloud::Google],
-        a_probe_races_eight_writes_unless_the_losers_wait_in_line,
+        a_probe_races_eight_writes_unless_the_server_queues_them,
         a_probe_goes_on_after_a_race_that_met_a_rate_limit,
         a_probe_that_runs_out_of_time_is_removed,
     );
@@ -100,7 +100,7 @@ async fn a_server_that_ignores_conditions_is_refused(site: Site) -> Outcome {
         assert!(relayed.under(grant(1)).write("1").await.unwrap_err().to_string().contains(said));
         assert_eq!(direct.state().await?.highest, 0);
     }
-    // It obeys a condition, unless writes come at once.
+    // This server obeys a condition, unless several writes come at once.
     let mut writes = 0;
     site.relay.follow(move |request| {
         writes += usize::from(request.method == "PUT");
@@ -110,7 +110,7 @@ async fn a_server_that_ignores_conditions_is_refused(site: Site) -> Outcome {
 }
 
 /// SeaweedFS refuses the losers of a race one after the other, seconds later.
-async fn a_probe_races_eight_writes_unless_the_losers_wait_in_line(site: Site) -> Outcome {
+async fn a_probe_races_eight_writes_unless_the_server_queues_them(site: Site) -> Outcome {
     // Four single writes come first, and then races of three and of four.
     let mut writes = 0;
     site.relay.follow(move |request| {
@@ -121,7 +121,7 @@ async fn a_probe_races_eight_writes_unless_the_losers_wait_in_line(site: Site) -
     check_error(&patient(&url).init().await.unwrap_err(), &[Invalid], &["several writes"])?;
     let (writes, port) = (Arc::new(AtomicUsize::new(0)), site.server.port());
     let counted = Arc::clone(&writes);
-    let in_line = HttpServer::start(move |request| {
+    let queueing = HttpServer::start(move |request| {
         let is_probe = request.method == "PUT" && request.target.contains("probe");
         let is_racer = is_probe && counted.fetch_add(1, Ordering::Relaxed) >= 4;
         let answer = request.send(port).ok()?;
@@ -131,13 +131,13 @@ async fn a_probe_races_eight_writes_unless_the_losers_wait_in_line(site: Site) -
         }
         Some(answer)
     })?;
-    let url = site.server.cloud().url(in_line.port(), &format!("{}/value", site.prefix));
+    let url = site.server.cloud().url(queueing.port(), &format!("{}/value", site.prefix));
     FencedObject::at_with(&url, Cloud::variables())?.under(grant(1)).write("1").await?;
     assert_eq!(writes.load(Ordering::Relaxed), 4 + 3);
     Ok(())
 }
 
-/// As on Google, which takes no write for a second after the last one.
+/// Google takes no write to an object for a second after the last one.
 async fn a_probe_goes_on_after_a_race_that_met_a_rate_limit(site: Site) -> Outcome {
     let (mut writes, mut first_racer) = (0, None);
     site.relay.follow(move |request| {
@@ -187,7 +187,7 @@ async fn a_wrong_bucket_or_server_is_named(site: Site) -> Outcome {
         patient(&site.server.cloud().url(nobody.number(), "x")).connect().await.unwrap_err();
     check_error(&error, &[Unavailable], &[&nobody.address(), "refused"])?;
     let website = HttpServer::start(|_| Some(Response::new(404, &[], "<html>")))?;
-    // It is asked until the call's time is over.
+    // The wrong server is asked again until the call's time is over.
     let url = site.server.cloud().url(website.port(), "x") + "&call_limit_ms=1000";
     let error = connected(|| builder(&url).connect()).await.unwrap_err();
     check_error(&error, &[Invalid], &["not as an object store"])?;

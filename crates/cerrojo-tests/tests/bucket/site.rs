@@ -46,7 +46,7 @@ impl Servers {
         self.on_just(&meant, name, proof)
     }
 
-    /// The same on these servers only.
+    /// One test of the proof on each of exactly these servers, in the long form too.
     pub(crate) fn on_just<W: Future<Output = Outcome> + 'static>(
         &self,
         clouds: &[Cloud],
@@ -100,7 +100,7 @@ impl Site {
         Ok(Self { relay: Relay::start(gateway.port())?.into(), _gateway: Some(gateway), ..self })
     }
 
-    /// Of a path below the prefix, through the relay.
+    /// The URL of a path below the prefix, through the relay.
     pub(crate) fn relayed_url(&self, below: &str) -> String {
         self.server.cloud().url(self.relay.port(), &format!("{}{below}", self.prefix))
     }
@@ -139,7 +139,7 @@ impl Site {
     }
 }
 
-/// With the testbed's credentials, and never this machine's.
+/// A builder with the testbed's credentials, and never this machine's.
 pub(crate) fn builder(url: &str) -> Builder {
     Bucket::builder(url).variables(Cloud::variables())
 }

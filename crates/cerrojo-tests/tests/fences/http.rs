@@ -64,9 +64,8 @@ pub(crate) fn group() -> Group {
 async fn taken_name() -> Outcome {
     let server = postgres()?;
     let config: tokio_postgres::Config = server.url("app", "app").parse()?;
-    let in_table = |name| {
-        Outcome::Ok(TableTurns::new(FenceTable::named("gate", name)?, config.clone(), NoTls))
-    };
+    let in_table =
+        |name| Outcome::Ok(TableTurns::new(FenceTable::named("web", name)?, config.clone(), NoTls));
     in_table("shop_turn")?.init(&[]).await?;
     let refused = in_table("shop")?.init(&[]).await.err().ok_or("it was made")?.to_string();
     assert!(refused.contains("a schema of its own"), "{refused}");
@@ -246,7 +245,7 @@ async fn client_leaves_early(site: Arc<Site>) -> Outcome {
     Ok(())
 }
 
-/// In paused time.
+/// Runs on a paused clock, so that it need not wait for the time limit.
 fn stalled_body() -> Outcome {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build()?;

@@ -91,7 +91,7 @@ impl Database {
         self.run(&FenceTable::default().trigger_sql(&trigger, &[]).unwrap()).await
     }
 
-    /// In one transaction.
+    /// Runs the SQL in one transaction.
     async fn run(&self, sql: &str) -> String {
         let code = code_of(&self.client, sql).await;
         self.client.batch_execute("ROLLBACK").await.unwrap();

@@ -27,7 +27,7 @@ use crate::servers::postgres;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Each with the program that it needs.
+/// The kinds of state, each with the program that it needs.
 pub(super) const KINDS: [(&str, &str); 3] =
     [("folder", "sh"), ("redis", "redis-server"), ("postgres", "postgres")];
 
@@ -64,7 +64,7 @@ impl Site {
         Ok(self.at(self.port()).await?.0)
     }
 
-    /// Each is another instance of the service.
+    /// Each call returns the layer of another instance of the service.
     pub(super) async fn layer(&self) -> Outcome<FenceLayer> {
         Ok(self.at(self.port()).await?.1)
     }
@@ -174,7 +174,7 @@ impl Service<Request<Body>> for Obedient {
 }
 
 fn in_table(url: &str) -> TableTurns {
-    TableTurns::new(FenceTable::named("gate", "shop").unwrap(), url.parse().unwrap(), NoTls)
+    TableTurns::new(FenceTable::named("web", "shop").unwrap(), url.parse().unwrap(), NoTls)
 }
 
 pub(super) fn put(path: &str, grant: PresentedGrant, body: &str) -> Request<String> {

@@ -37,7 +37,7 @@ fn open(url: &str) -> cerrojo::Result<FencedObject> {
 
 pub(super) struct Object {
     place: Place,
-    /// What it held before it was cut short.
+    /// What the object held before it was cut short.
     whole: Option<String>,
 }
 
@@ -86,7 +86,7 @@ impl Storage for Object {
         }
     }
 
-    /// The line stays, without its store and tokens.
+    /// Keeps the object's first line, but removes its store and tokens.
     fn lose_state(&mut self) -> Result<(), Failure> {
         let whole = self.whole.take().map_or_else(|| self.bare(None), Ok)?;
         let (line, data) = whole.split_once('\n').ok_or("no line")?;

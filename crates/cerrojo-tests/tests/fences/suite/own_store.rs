@@ -132,7 +132,7 @@ pub(super) struct OfEtcd {
     store: Etcd,
     /// The URL of the gateway's read.
     range: String,
-    /// By token. So the write of an old guard is refused by the server, and not by the search for its key.
+    /// The holder's key for each token. So the server refuses an old guard's write, and not the search for its key.
     held: HashMap<u64, HeldKey>,
 }
 

@@ -36,7 +36,7 @@ pub(super) const ROW_TRIGGER: SetUp<Database, OfTrigger> = SetUp {
 pub(super) struct Database(PostgresServer);
 
 impl Database {
-    /// With the table `value`, and what this SQL makes.
+    /// A database with the table `value`, and with whatever this SQL creates.
     pub(super) fn with(sql: &str) -> Result<Self, Failure> {
         let table =
             "CREATE TABLE value (id int PRIMARY KEY, text text); INSERT INTO value VALUES (1)";
