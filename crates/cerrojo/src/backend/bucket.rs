@@ -5,10 +5,10 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let folder = tempfile::tempdir()?;
 //! # let url = format!("file://{}", folder.path().display());
-//! use cerrojo::{Locker, backend::bucket::Bucket};
+//! use cerrojo::{FencedLocker, backend::bucket::Bucket};
 //!
 //! Bucket::builder(&url).init().await?; // Once, for a URL such as s3://jobs/locks.
-//! let locks = Locker::new(Bucket::connect(&url).await?);
+//! let locks = FencedLocker::new(Bucket::connect(&url).await?);
 //! let guard = locks.acquire("nightly-report").await?;
 //! println!("token {}", guard.token());
 //! # Ok(())
@@ -16,7 +16,8 @@
 //! ```
 //!
 //! A bucket has no queue and sends no notifications. Waiters poll, and enter in no order.
-//! `docs/backends/bucket.md` has the URL, the credentials and the costs. `docs/decisions/0016-buckets.md` has the algorithm.
+//! `docs/backends/bucket.md` has the URL, the credentials and the costs. In the source, `bucket/change.rs` has the rules of a
+//! write, `bucket/slot.rs` says when a lease ends, and `bucket/format.rs` describes the stored objects.
 
 mod backend;
 mod builder;

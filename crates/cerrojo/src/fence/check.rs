@@ -33,7 +33,9 @@ impl Fence {
         Self { highest, written: highest }
     }
 
-    /// Restores the stored value of [`Fence::written`] too. Without it the fence is safe, but readers refuse each other.
+    /// Restores the stored value of [`Fence::written`] too: `Fence::resume(highest).with_written(written)`.
+    ///
+    /// Without this value the fence is safe, but readers refuse each other.
     #[must_use]
     pub fn with_written(self, written: u64) -> Self {
         Self { highest: self.highest.max(written), written }
@@ -53,8 +55,8 @@ impl Fence {
 
     /// Admits a token that is not smaller than the greatest seen, and remembers it as a writer's.
     ///
-    /// Call it at the first access under an exclusive grant, also when that only reads. It compares numbers only:
-    /// [`PresentedToken::for_write`] refuses a reader's token.
+    /// Call it at the first access under an exclusive grant, even a read. It compares numbers only, so refuse a reader's write
+    /// yourself with [`PresentedToken::for_write`]: `fence.admit(PresentedToken::from(guard).for_write()?)?`.
     ///
     /// # Errors
     ///

@@ -93,7 +93,7 @@ pub enum FileError {
 }
 
 impl FileError {
-    /// For `map_err`.
+    /// Turns an I/O error at `path` into [`FileError::Io`], as the argument of `map_err`.
     pub(super) fn io(
         what: &'static str,
         path: impl Into<PathBuf>,

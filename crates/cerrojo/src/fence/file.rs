@@ -9,7 +9,7 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use cerrojo::fence::file::FencedFile;
 //! # let folder = tempfile::tempdir()?;
-//! # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+//! # let locks = cerrojo::FencedLocker::new(cerrojo::backend::memory::Memory::new());
 //! let file = FencedFile::at(folder.path().join("count"));
 //! let guard = locks.acquire("count").await?;
 //! let add_one = |old: Option<&[u8]>| match old {

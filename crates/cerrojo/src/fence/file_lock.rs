@@ -13,7 +13,7 @@ use crate::{
     runtime::backoff::{Backoff, Pauses},
 };
 
-/// Between attempts to take the lock. The longest is how late a waiter may see that it is free.
+/// The pauses between attempts to take the lock. The attempts go on for the fence's `wait`, which is 10 s by default.
 const PAUSES: Pauses = Pauses::millis(1, 20);
 
 /// An exclusive lock on a side file. The kernel gives it back when the process ends, however that comes about.
@@ -23,8 +23,7 @@ pub(super) struct FileLock(File);
 impl FileLock {
     /// Waits for the lock on the file at `path`, for no longer than `wait`. Cancel safe.
     ///
-    /// A blocking lock could neither be cancelled nor end at a deadline, so the lock is tried again and again: that
-    /// waits for nobody, and needs no thread of its own.
+    /// A blocking `flock` could neither be cancelled nor end at a deadline, so this function polls.
     pub(super) async fn take(path: PathBuf, wait: Duration) -> Result<Self, FileError> {
         let (deadline, mut backoff) = (Deadline::after(wait), Backoff::default());
         let reopen = || {
@@ -46,7 +45,7 @@ impl FileLock {
     }
 }
 
-/// Not left to the closing of the file: a child that is being started may have a copy of it for a moment.
+/// Unlocks explicitly. Closing the file is not enough, because a child process that is starting may have a copy of it.
 impl Drop for FileLock {
     fn drop(&mut self) {
         if let Err(error) = self.0.unlock() {
@@ -72,7 +71,7 @@ fn stands_at(file: &File, path: &Path) -> bool {
     both.is_ok_and(|(ours, there)| (ours.dev(), ours.ino()) == (there.dev(), there.ino()))
 }
 
-/// Other systems cannot tell.
+/// Outside Unix, the identity of a file cannot be checked.
 #[cfg(not(unix))]
 fn stands_at(_: &File, _: &Path) -> bool {
     true

@@ -19,7 +19,7 @@ pub(super) fn sealed(text: &str) -> String {
     format!("{line} crc32 {:08x}\n", crc32fast::hash(line.as_bytes()))
 }
 
-/// What such a line says, if its checksum is right. The checksum leaves no doubt, so any line end will do.
+/// The text of a line that [`sealed`] made, if its checksum is right. Any line end and a byte-order mark are accepted.
 pub(super) fn unsealed(file: &[u8]) -> Option<&str> {
     let line = str::from_utf8(without_mark(file)).ok()?.trim_ascii_end();
     let (text, _) = line.strip_prefix(MAGIC)?.strip_prefix("1 ")?.rsplit_once(" crc32 ")?;
@@ -31,7 +31,7 @@ pub(super) fn is_line(file: &[u8]) -> bool {
     without_mark(file).starts_with(MAGIC.as_bytes())
 }
 
-/// Without a byte-order mark.
+/// The file without its byte-order mark, if it has one.
 pub(super) fn without_mark(file: &[u8]) -> &[u8] {
     file.strip_prefix(BYTE_ORDER_MARK).unwrap_or(file)
 }
@@ -42,7 +42,7 @@ pub(super) fn line_of(store: Option<StoreId>, numbers: &str) -> String {
     sealed(&format!("store {store} {numbers}"))
 }
 
-/// The store of such a line, and its numbers, which must have these names.
+/// The store and the numbers of a line that [`line_of`] made. The numbers must have these names.
 pub(super) fn values_of<const N: usize>(
     file: &[u8],
     names: [&str; N],

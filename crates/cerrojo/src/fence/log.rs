@@ -48,7 +48,8 @@ use crate::StoreId;
 /// its state and the last record's token, so a lost state file admits no holder that is older than the last record.
 ///
 /// An append reads only the last record, as long as the file's length and time of change are those that the last append left.
-/// Otherwise it reads the whole log. [`records`](Self::records) and [`damage`](Self::damage) always do.
+/// Otherwise it reads the whole log. So it misses only an edit that keeps the length and falls into the same tick of the
+/// filesystem's clock. [`records`](Self::records) and [`damage`](Self::damage) always read the whole log.
 ///
 /// Change the file only through this type, or by removing records at its end. A log that has two names, by a hard
 /// link or since it is mounted without its folder, is refused: it would have two fences.
@@ -278,7 +279,8 @@ impl FencedLog {
         self.fence.locked(move |_| work(&log)).await
     }
 
-    /// Every writer makes the lock file first. A copy has none, and its folder may be read-only.
+    /// Runs read-only `work`, under the file lock if there is a lock file. Every writer makes that file first. A copy of a log
+    /// has none, and its folder may be read-only.
     async fn look<T: Send + 'static>(
         &self,
         work: fn(&Self) -> Result<T, FileError>,
@@ -352,7 +354,8 @@ impl FencedLog {
         Ok(())
     }
 
-    /// Its bytes go to a file first. That file's name follows from them, so a second try after a crash makes no second one.
+    /// Saves a torn end in a file, and then cuts it off the log. The file's name follows from the bytes, so a retry after a crash
+    /// makes no second file.
     fn cut_torn_end(&self, found: &Found) -> Result<(), FileError> {
         let (Rest::Torn(torn), at) = (&found.rest, found.whole.end) else { return Ok(()) };
         let path =
@@ -429,7 +432,7 @@ impl Iterator for Records {
         let read =
             Record::read(reader, self.at, self.end).map_err(FileError::io("read", &self.path));
         let read = read.and_then(|found| found.ok_or_else(|| changed(&self.path)));
-        // After an error nothing more can be told apart.
+        // After an error, the start of the next record is unknown.
         self.at = read.as_ref().map_or(self.end, |(_, end)| *end);
         Some(read.map(|(record, _)| record))
     }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::LockName;
 
-/// Whoever changes it holds the lock of its fence.
+/// The file with the lock name that a fence is bound to. Change it only under the fence's file lock.
 pub(super) struct NameFile(PathBuf);
 
 impl NameFile {
@@ -26,7 +26,7 @@ impl NameFile {
         replace::parsed(&self.0, why, |file| unsealed(file)?.strip_prefix("lock ")?.parse().ok())
     }
 
-    /// With the mode and owner of `state`.
+    /// Saves the name durably, with the mode and owner of `state`.
     pub(super) fn save(&self, name: &LockName, state: &Path) -> Result<(), FileError> {
         let line = sealed(&format!("lock {name}"));
         replace::replace_as(&self.0, replace::regular(state)?.as_ref(), line.as_bytes())

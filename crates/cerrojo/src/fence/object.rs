@@ -9,7 +9,7 @@
 //! use cerrojo::fence::object::FencedObject;
 //! # let folder = tempfile::tempdir()?;
 //! # let url = format!("file://{}/count", folder.path().display());
-//! # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+//! # let locks = cerrojo::FencedLocker::new(cerrojo::backend::memory::Memory::new());
 //! let count = FencedObject::at(&url)?; // Such as s3://data/count.
 //! let guard = locks.acquire("count").await?;
 //! count.under(&guard).update(|old| [old.unwrap_or_default(), b"I"].concat()).await?;

@@ -1,8 +1,9 @@
 //! Fences in a table, for resources that are kept in any PostgreSQL database.
 //!
-//! The fence's row is checked, raised and locked by the first statement of the user's own transaction: check and access are one step. It knows nothing
-//! of where the lock is. (Where the lock is in the very database, a [guarded transaction](crate::backend::postgres::Postgres::transaction)
-//! needs no fence.) `sql/fence.sql` is all of it, for programs in other languages.
+//! The first statement of your own transaction checks, raises and locks the fence's row, so check and access are one step. The
+//! lock can be in any fenced store. If it is in this same database, a [guarded
+//! transaction](crate::backend::postgres::Postgres::transaction) needs no fence. Programs in other languages use `sql/fence.sql`,
+//! which is the whole fence.
 //!
 //! ```no_run
 //! # use cerrojo::{FencedGuard, fence::postgres::FenceTable};

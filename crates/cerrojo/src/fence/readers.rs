@@ -17,12 +17,16 @@ use super::{
 };
 use crate::StoreId;
 
-/// The greatest token that wrote, as long as the state's token is `before` or `highest`.
+/// The readers' file: the greatest token that wrote, as long as the state's token is `before` or `highest`.
+///
+/// A client of 0.1.0 (9c80fe4) raises the state without reading this file. So any other token in the state counts as a writer's.
+/// One case goes unseen: such a client writes with the very token that last raised the fence as a reader's. That write changes no
+/// state, so an older reader can still read it. In a log, the last record shows the write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Readers {
     pub(super) store: Option<StoreId>,
     pub(super) written: u64,
-    /// Where the state stays if the reader dies before it has replaced that too.
+    /// The state's previous token, which stays if the reader dies before it has replaced the state.
     pub(super) before: u64,
     pub(super) highest: u64,
 }
@@ -34,7 +38,7 @@ impl Readers {
         replace::parsed(&path_of(state), why, Self::from_line)
     }
 
-    /// With the state's mode and owner, so that a reader of another user locks nobody out.
+    /// Saves the file with the state's mode and owner, so that a reader of another user locks nobody out.
     pub(super) fn save(self, state: &Path) -> Result<(), FileError> {
         let path = path_of(state);
         let own = replace::regular(&path)?;

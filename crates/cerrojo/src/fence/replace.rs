@@ -38,8 +38,8 @@ pub(super) fn regular(path: &Path) -> Result<Option<Metadata>, FileError> {
     Err(FileError::NotAFile { path: path.to_owned(), what })
 }
 
-/// Refuses a file that is mounted alone, as into a container: what stands beside it elsewhere does not stand beside it here, and so its fence is another
-/// one. Before Linux 5.8 nobody can tell.
+/// Refuses a file that is mounted without its folder, as into a container. It would have one fence inside the container and
+/// another outside. Linux shows such a mount only since version 5.8.
 #[cfg(target_os = "linux")]
 pub(super) fn with_its_folder(path: &Path) -> Result<(), FileError> {
     use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -59,8 +59,8 @@ pub(super) fn with_its_folder(_: &Path) -> Result<(), FileError> {
     Ok(())
 }
 
-/// Refuses a file that has another name, by which it would have another fence. For what is not replaced, but written in place: a file that is replaced
-/// parts with its other names.
+/// Refuses a file with a second hard link, which would give it a second fence. Only files that are written in place need this
+/// check: after a replacement, the other links name the old file.
 pub(super) fn with_one_name(path: &Path) -> Result<(), FileError> {
     match regular(path)? {
         Some(found) if !has_one_name(&found) => {
@@ -76,7 +76,7 @@ pub(super) fn has_one_name(file: &Metadata) -> bool {
     std::os::unix::fs::MetadataExt::nlink(file) <= 1
 }
 
-/// Other systems cannot tell.
+/// Outside Unix, hard links cannot be counted.
 #[cfg(not(unix))]
 pub(super) fn has_one_name(_: &Metadata) -> bool {
     true

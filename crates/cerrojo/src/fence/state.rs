@@ -100,12 +100,12 @@ impl State {
         Ok(Self { store: access.store, highest: fence.highest(), written: fence.written() })
     }
 
-    /// Never lowers: to adopt the store that is known already changes nothing.
+    /// Starts to count the tokens of `store`. Adopting the current store changes nothing.
     fn adopt(self, store: StoreId) -> Self {
         if self.store == Some(store) { self } else { Self::of_writer(Some(store), 0) }
     }
 
-    /// This state, or what is seen elsewhere to have been admitted of the same store, whichever is greater.
+    /// The greater of this state and `seen`, which comes from elsewhere, such as a log's last record. Another store's is ignored.
     pub(super) fn at_least(self, seen: Self) -> Self {
         match self.store {
             _ if self == Self::default() => seen,
@@ -331,7 +331,7 @@ impl StateFile {
         self.save(old, old.state().adopt(store))
     }
 
-    /// `seen` knows the store if the state is lost. The caller holds the file lock.
+    /// Lowers the fence. If its state is lost, the store comes from `seen`. The caller holds the file lock.
     pub(super) fn lower_now(&self, seen: State) -> Result<State, FileError> {
         let (old, name_file) = (self.read()?, NameFile::of(&self.path));
         if name_file.load()?.is_some() {
@@ -354,11 +354,11 @@ impl StateFile {
         Ok(Stored { line, readers: Readers::load(&self.path)? })
     }
 
-    /// To remove a damaged state can be right; to remove what never was a state cannot.
+    /// Tells a damaged state from an unrelated file, because only the first error may advise removing the file.
     fn unreadable(&self, line: &[u8]) -> FileError {
         let path = self.path.clone();
         let is_torn = !line.is_empty() && MAGIC.as_bytes().starts_with(line);
-        // Of any other file that is empty nobody knows what it was.
+        // An empty file counts as a damaged state only if it is named like one.
         let is_emptied = path.extension().is_some_and(|end| end == "fence")
             && line.iter().all(|byte| *byte == 0);
         if !is_line(line) && !is_torn && !is_emptied {
@@ -369,7 +369,8 @@ impl StateFile {
         FileError::Damaged { path, why }
     }
 
-    /// A reader writes the readers' file first, and a writer removes it last. So a crash in between makes no writer of a reader, and lowers nothing.
+    /// Stores the new state. A reader writes the readers' file first, and a writer removes that file last. So a crash in between
+    /// neither lowers the fence nor makes a reader's token count as a writer's.
     fn save(&self, old: Stored, new: State) -> Result<State, FileError> {
         let State { store, written, highest } = new;
         let is_replaced = (old.line.store, old.line.highest) != (store, highest);

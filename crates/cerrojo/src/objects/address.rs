@@ -89,7 +89,7 @@ const KEY_BYTES_MAX: usize = 985;
 const NO_LOGIN: &str =
     "the URL takes no `@` and no credentials: set them as for the cloud's own tools";
 
-/// A key has one spelling. The error goes on from "the key".
+/// Refuses a key that has another spelling, or is too long. The error's text is meant to follow "the key".
 pub(crate) fn checked_key(key: &str) -> Parsed<()> {
     match Path::parse(key) {
         _ if key.len() > KEY_BYTES_MAX => Err(format!("is longer than {KEY_BYTES_MAX} bytes")),

@@ -51,7 +51,7 @@ impl ConnectionString {
 pub(super) fn open(address: &mut Address, variables: &Variables) -> Parsed<Cloud> {
     let named = address.option("account")?;
     let string = variables.get("AZURE_STORAGE_CONNECTION_STRING")?.map(ConnectionString);
-    // The string of another account must not lead there.
+    // A connection string is ignored if the URL names another account.
     let string = string.filter(|string| {
         named.as_ref().zip(string.account()).is_none_or(|(one, other)| *one == other)
     });
@@ -108,7 +108,7 @@ enum Identity {
         client: String,
         proof: Proof,
     },
-    /// Of `az login`.
+    /// The user of `az login`.
     Login(Program),
     Machine {
         url: String,

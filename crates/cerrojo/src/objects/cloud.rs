@@ -50,12 +50,12 @@ pub(super) enum Signer {
     },
 }
 
-/// The crate would send a conditional write again by itself.
+/// Turns off the retries of `object_store`, which would send a conditional write again by itself.
 pub(super) fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
-/// For the error of a builder.
+/// The message for an error of one of `object_store`'s builders.
 pub(super) fn unbuilt(error: &object_store::Error) -> String {
     std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string)
 }

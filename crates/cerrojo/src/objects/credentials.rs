@@ -17,18 +17,18 @@ use crate::{
     runtime::mutex::Mutex,
 };
 
-/// Credentials are refreshed so long before they expire.
+/// How long before their expiry credentials are refreshed.
 const EARLY: Duration = Duration::from_secs(300);
 /// A request may take this long to reach the bucket.
 const MARGIN: Duration = Duration::from_secs(5);
-/// While the old ones are valid, the pause between two refreshes is a tenth of their time, within these bounds.
+/// A failed refresh is retried until the old credentials expire. The pause is a tenth of their time left, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Credentials that last longer are still refreshed so often.
+/// Even long-lived credentials are refreshed at this interval.
 const REFRESH_EVERY: Duration = Duration::from_secs(3_600);
-/// For credentials that name no end, or a later one.
+/// The lifetime of credentials that name no end, or a later one.
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
-/// For credentials that arrive expired. This machine's clock may be fast, so the bucket decides.
+/// The lifetime of credentials that arrive expired. This machine's clock may be fast, so the bucket decides.
 const LIFETIME_IN_DOUBT: Duration = Duration::from_secs(10);
 const REFRESH_LIMIT: Duration = Duration::from_secs(30);
 
@@ -36,13 +36,13 @@ const REFRESH_LIMIT: Duration = Duration::from_secs(30);
 pub(super) trait Source: Send + Sync + 'static {
     type Credential: Send + Sync;
 
-    /// It may block its thread for a moment, as to read a file.
+    /// Gets new credentials. It may block its thread for a moment, for example to read a file.
     fn issue(&self, by: &Transport) -> impl Future<Output = Answer<Issued<Self::Credential>>>;
 }
 
 pub(super) struct Issued<C> {
     pub(super) credential: C,
-    /// From now on. `None`: they do not expire.
+    /// How long the credentials last from now. `None`: they do not expire.
     pub(super) lifetime: Option<Duration>,
 }
 
@@ -70,7 +70,7 @@ type Outcome<C> = watch::Receiver<Option<Answer<Arc<C>>>>;
 
 struct Refresh<C> {
     outcome: Outcome<C>,
-    /// One that still stands here after its limit has lost its thread, as by a fork.
+    /// A refresh that is still here long after its time limit has lost its thread, for example by a fork.
     started_at: Instant,
 }
 
@@ -102,7 +102,7 @@ impl<S: Source> Cache<S> {
         ended.unwrap_or_else(|| Err(passing("the refresh of the credentials has crashed")))
     }
 
-    /// Starts one, unless one is under way.
+    /// Starts a refresh, unless one is under way.
     fn refresh(&self, state: &mut State<S::Credential>) -> Answer<Outcome<S::Credential>> {
         let (started_at, shared) = (Instant::now(), Arc::clone(&self.0));
         let is_alive = |it: &&Refresh<_>| started_at.since(it.started_at) < REFRESH_LIMIT * 2;
@@ -168,7 +168,7 @@ fn pause_within(left: Duration) -> Duration {
     (left / 10).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
-/// The bucket was not asked, so nothing is unclear. The call asks again after a pause.
+/// A temporary failure to get credentials. The bucket was not asked, so the call can safely retry after a pause.
 pub(super) fn passing(text: impl Into<String>) -> RequestError {
     RequestError::new(Cause::RateLimited, text)
 }

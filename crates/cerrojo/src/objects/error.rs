@@ -25,7 +25,7 @@ pub(crate) enum Cause {
     Corrupt,
 }
 
-/// The text has no secret, and does not name the store.
+/// A failed request. Its text has no secret, and does not name the store.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{text}")]
 pub(crate) struct RequestError {
@@ -48,7 +48,7 @@ impl RequestError {
         Self::new(Cause::Conflict, "other clients keep changing the object: try again")
     }
 
-    /// Whether a write that failed so may have been made, or may still be made.
+    /// Whether a write with this error may have been made, or may still be made.
     pub(crate) fn is_unclear(&self) -> bool {
         matches!(
             self.cause,
@@ -56,7 +56,7 @@ impl RequestError {
         )
     }
 
-    /// For a call that has certainly changed nothing.
+    /// The error of a call that has certainly changed nothing.
     pub(crate) fn at(self, place: &str) -> Error {
         let kind = match self.cause {
             Cause::Invalid | Cause::Foreign => ErrorKind::Invalid,
@@ -66,7 +66,7 @@ impl RequestError {
         Error::new(kind, format!("{place}: {self}"))
     }
 
-    /// For a call that may have written.
+    /// The error of a call that may have written.
     pub(crate) fn unknown_at(self, place: &str) -> Error {
         let message = format!("{place}: it is unknown whether a write took effect: {self}");
         Error::new(ErrorKind::Indeterminate, message)
@@ -79,7 +79,7 @@ impl From<String> for RequestError {
     }
 }
 
-/// For a step on a file that has changed nothing.
+/// Converts the error of a file operation that has changed nothing.
 impl From<io::Error> for RequestError {
     fn from(error: io::Error) -> Self {
         use io::ErrorKind::*;

@@ -58,7 +58,7 @@ pub(super) fn put(key: &str, bytes: &[u8], condition: &Condition) -> Answer<Vers
 fn create(draft: &Draft, path: &Path) -> Answer<()> {
     let claim = claim_of(path);
     if let Some(mut left) = open(&claim)? {
-        // It can be locked only if its process has died.
+        // The claim can be locked only if its process has died.
         let _locked = lock(&claim, &version_of(&contents(&mut left)?))?;
         unless_missing(fs::remove_file(&claim))?;
     }
@@ -144,7 +144,7 @@ fn lock(path: &Path, version: &Version) -> Answer<File> {
     Ok(file)
 }
 
-/// A write would replace a symbolic link, and give its target a second history.
+/// Opens a regular file. A symbolic link is refused, because a write would replace the link and leave its target behind.
 fn open(path: &Path) -> Answer<Option<File>> {
     match unless_missing(fs::symlink_metadata(path))? {
         Some(found) if !found.is_file() => {

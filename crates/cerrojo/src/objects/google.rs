@@ -47,7 +47,7 @@ pub(super) fn open(address: &mut Address, variables: &Variables) -> Parsed<Cloud
     Ok(Cloud { client: Arc::new(client), lists_in_order: true, deleter: Some(deleter) })
 }
 
-/// An access token, a key file, the login of `gcloud auth application-default`, the machine.
+/// Uses the first of: an access token, a key file, the login of `gcloud auth application-default`, the machine's account.
 fn with_credentials(
     builder: GoogleCloudStorageBuilder,
     variables: &Variables,
@@ -111,7 +111,7 @@ enum Identity {
         secret: String,
         refresh_token: String,
     },
-    /// Its metadata service, by name and by address.
+    /// The machine's metadata service, by name and by address.
     Machine {
         host: String,
         ip: String,

@@ -56,7 +56,7 @@ pub(super) fn form(fields: &[(&str, &str)]) -> String {
     fields.iter().map(field).collect::<Vec<_>>().join("&")
 }
 
-/// Such a file is replaced from time to time, so each refresh reads it.
+/// Reads a token from its file. The file is replaced from time to time, so each refresh reads it.
 pub(super) fn token_in(path: &str, variable: &str) -> Answer<String> {
     let token = std::fs::read_to_string(path);
     Ok(token.map_err(|error| format!("cannot read {variable}: {error}"))?.trim().to_owned())
@@ -93,7 +93,7 @@ pub(super) fn for_a_header(value: &str) -> Option<String> {
     cleaned("", value).and_then(|value| ascii("", value)).ok()?
 }
 
-/// Until this second since 1970.
+/// The time until this Unix timestamp.
 pub(super) fn time_until(secs: u64) -> Duration {
     Duration::from_secs(secs).saturating_sub(Duration::from_micros(clock::wall_micros()))
 }
@@ -104,7 +104,8 @@ pub(super) struct Program {
     pub(super) variables: Variables,
 }
 
-/// Killed when it is dropped, as at the time limit of a refresh.
+/// A program that is killed when this value is dropped, as at the time limit of a refresh. Its children are not killed. It also
+/// keeps running if this process exits first.
 struct Running(Child);
 
 impl Program {

@@ -14,7 +14,9 @@ use super::{
 };
 use crate::net::url::Parsed;
 
-/// The caller has taken its own options, which are `taken`, from the address. Any other but the provider's is an error.
+/// Opens the bucket at an address. This reads files with credentials, and sends no request.
+///
+/// The caller has removed its own options, which `taken` lists. Any remaining option that the provider does not know is an error.
 pub(crate) fn by_address(
     address: &mut Address,
     taken: &[&str],

@@ -16,6 +16,10 @@ const AFTER_FAILURE: Pauses = Pauses::millis(50, 1_600);
 /// Google takes one write a second to an object. Up to a quarter is added at random.
 const AFTER_RATE_LIMIT: Duration = Duration::from_secs(1);
 
+/// Retries the requests of one call until the call's time limit.
+///
+/// The pause doubles from 2 ms to 250 ms after a conflict, and from 50 ms to 1.6 s after a 5xx or no answer. After a 429 it is
+/// about 1 s.
 #[derive(Clone)]
 pub(crate) struct Patience {
     limit: Duration,

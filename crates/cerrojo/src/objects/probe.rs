@@ -12,15 +12,15 @@ use super::{
 };
 use crate::clock::Instant;
 
-/// Google takes a second for each write of an attempt.
+/// The time limit of a whole probe. Google takes a second for each of its writes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 /// A failed request spoils an attempt, so another one begins.
 const ATTEMPTS_MAX: u32 = 5;
 /// How many writes race on one version, in one race after the other.
 const RACES: [usize; 3] = [3, 4, 8];
-/// A loser that is refused so long after the winner has waited in a line: the writes have met, and the server kept them apart.
-/// A larger race would only take longer. On SeaweedFS, each place in that line costs 2 s or more.
-const IN_LINE: Duration = Duration::from_secs(1);
+/// If a losing write is refused this long after the winner, the server has queued the writes, and so keeps them apart. A larger
+/// race would only take longer: on SeaweedFS, each queued write costs 2 s or more.
+const QUEUED_AFTER: Duration = Duration::from_secs(1);
 
 /// An object that only one attempt uses.
 struct Probe<'a> {
@@ -88,13 +88,13 @@ impl<'a> Probe<'a> {
     }
 
     async fn try_writes(&self, patience: &mut Patience) -> Answer<()> {
-        let first = self.write_in_turn(Condition::Absent, patience).await?;
+        let first = self.write_paced(Condition::Absent, patience).await?;
         refused(
-            self.write_in_turn(Condition::Absent, patience).await,
+            self.write_paced(Condition::Absent, patience).await,
             "creates an object that exists",
         )?;
-        let second = self.write_in_turn(Condition::Unchanged(first.clone()), patience).await?;
-        let stale = self.write_in_turn(Condition::Unchanged(first), patience).await;
+        let second = self.write_paced(Condition::Unchanged(first.clone()), patience).await?;
+        let stale = self.write_paced(Condition::Unchanged(first), patience).await;
         refused(stale, "replaces an object that has changed")?;
         self.try_races(second, patience).await
     }
@@ -113,9 +113,9 @@ impl<'a> Probe<'a> {
                 }
             }
             let has_waited = |won| {
-                losers
-                    .iter()
-                    .any(|(error, at)| error.cause == Cause::Conflict && at.since(won) >= IN_LINE)
+                losers.iter().any(|(error, at)| {
+                    error.cause == Cause::Conflict && at.since(won) >= QUEUED_AFTER
+                })
             };
             let first = |is_it: fn(&RequestError) -> bool| {
                 losers.iter().map(|(error, _)| error.clone()).find(is_it)
@@ -140,12 +140,8 @@ impl<'a> Probe<'a> {
         self.objects.put(&self.key, WriteId::random().to_string().into(), condition).await
     }
 
-    /// A rate limit says nothing about the condition.
-    async fn write_in_turn(
-        &self,
-        condition: Condition,
-        patience: &mut Patience,
-    ) -> Answer<Version> {
+    /// Writes, and retries after a rate limit, which says nothing about the condition.
+    async fn write_paced(&self, condition: Condition, patience: &mut Patience) -> Answer<Version> {
         loop {
             match patience.bound(self.write(condition.clone())).await {
                 Err(error) if error.cause == Cause::RateLimited => patience.after(error).await?,

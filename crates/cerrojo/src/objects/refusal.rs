@@ -35,7 +35,10 @@ pub(super) struct Successes {
 }
 
 impl Successes {
-    /// For a request on one object.
+    /// Checks the successful answer to a request for one object.
+    ///
+    /// An answer with a request id is the store's. Once a read or write has had an id, each later one needs it too, because a
+    /// gateway's own answer can have an ETag.
     pub(super) fn check(&self, method: &Method, answer: &Parts) -> Result<(), RequestError> {
         let (headers, is_of_data) = (&answer.headers, method != Method::DELETE);
         if REQUEST_IDS.into_iter().any(|name| headers.contains_key(name)) {
@@ -100,7 +103,7 @@ impl Refusal {
         self.is_of_expiry() || self.status == 401 || of_keys.contains(&&*self.code)
     }
 
-    /// It is a page of some web server, with no code.
+    /// Whether this is the 404 page of some web server, without an error code.
     pub(super) fn is_foreign(&self) -> bool {
         self.status == 404 && self.code.is_empty() && self.has_body
     }
@@ -113,7 +116,7 @@ impl Refusal {
         matches!(self.status, 408 | 430..) || self.status == 400 && PASSING.contains(&&*self.code)
     }
 
-    /// Of the bucket's server. `None` if it says that an object is missing, or that a condition is not met.
+    /// The error, if the bucket's server gave this answer. `None` if an object is missing, or a condition is not met.
     pub(super) fn of_bucket(&self) -> Option<RequestError> {
         let elsewhere =
             self.region.as_ref().map(|it| format!("; the bucket is in {it}: add `?region={it}`"));
@@ -148,7 +151,7 @@ impl Refusal {
         Some(self.error(cause, advice))
     }
 
-    /// Of a service for credentials. Azure's machines answer 410 while they are updated.
+    /// The error, if a service for credentials gave this answer. Azure's machines answer 410 while they are updated.
     pub(super) fn of_issuer(&self) -> RequestError {
         let is_busy = self.is_throttled() || self.is_passing() || self.status == 410;
         self.error(if is_busy { Cause::RateLimited } else { Cause::Invalid }, "")

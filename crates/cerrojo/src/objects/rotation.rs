@@ -5,16 +5,18 @@ use std::time::Duration;
 use super::refusal::Refusal;
 use crate::clock::Instant;
 
-/// A refusal so long after the first one may be of a later rotation.
+/// After this time, another refusal may come from a later rotation of the keys.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
+/// Decides whether a request whose credentials were refused is worth a retry. The transport and the cache of credentials share
+/// it.
 #[derive(Default)]
 pub(super) struct Rotation {
     /// How many refreshes have succeeded. It stays 0 for credentials that never change.
     refreshes: u64,
     /// The bucket has refused the credentials, and the cache does not know it yet.
     is_refresh_wanted: bool,
-    /// Its time, and the number of refreshes before its request.
+    /// The time of the first refusal, and the number of refreshes before its request.
     first_refusal: Option<(Instant, u64)>,
 }
 

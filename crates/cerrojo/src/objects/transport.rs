@@ -54,7 +54,7 @@ use crate::{
 const CONNECT_LIMIT: Duration = Duration::from_secs(4);
 /// A metadata service is on the same machine, or not there.
 const METADATA_CONNECT_LIMIT: Duration = Duration::from_secs(1);
-/// Longer than the time between two renewals, by default.
+/// How long an idle connection is kept: longer than the default time between two renewals.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 const IDLE_CONNECTIONS_MAX: usize = 32;
 const RUNTIMES_MAX: usize = 64;
@@ -245,7 +245,7 @@ fn no_credentials(error: &RequestError, server: &str) -> RequestError {
     RequestError::new(cause, text)
 }
 
-/// Empty if it was cut.
+/// The body of an error, or nothing if the body was cut off.
 async fn error_in(body: Incoming) -> Bytes {
     let body = Limited::new(body, ERROR_BYTES_MAX).collect().await;
     body.map(|body| body.to_bytes()).unwrap_or_default()

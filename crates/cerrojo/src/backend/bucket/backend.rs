@@ -17,7 +17,8 @@ use crate::{
 
 /// Fenced locks in an object store. Clones share their connections, and what they have seen of other holders.
 ///
-/// At most 32 requests are under way at a time. A call waits up to its time limit for its turn, and as long again for the store.
+/// At most 32 requests are under way at a time. A call waits up to its time limit for a connection, and as long again for the
+/// store.
 #[derive(Clone)]
 pub struct Bucket {
     pub(super) store: Arc<Store>,

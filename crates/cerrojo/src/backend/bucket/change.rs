@@ -1,6 +1,14 @@
 //! The one way in which a lock's object changes: decide on a version, and write on the condition that it is still there.
 //!
 //! Only a plain success is a success. After any other answer, 412 too, the call looks for its own write in the object.
+//! A write that was sent twice gets 412 although its first copy succeeded.
+//!
+//! * A call may write on the version that its client remembers, since the condition checks it. But an answer that writes nothing,
+//!   such as "taken" or "lost", needs a *look*: a fresh read of the object.
+//! * Validity counts from just before the write whose id is in the object. That may be an earlier attempt of the same call.
+//! * After an acquire without an answer, `give_back` writes a new version, so that the acquire cannot take effect later.
+//!
+//! `cerrojo-lab models` explores these rules, but without deletions, breaks and drift. The test program `bucket` covers the first two.
 
 use std::time::Duration;
 
@@ -21,26 +29,26 @@ use crate::{
     },
 };
 
-/// So long a holder waits for another call on its name. Then it goes on without what the client knows.
+/// How long a holder waits for another call on its name. Then it goes on without the version that the client remembers.
 const HOLDERS_WAIT: Duration = Duration::from_secs(1);
 
 /// How a call may use what its client knows already.
 #[derive(Clone, Copy)]
 pub(super) struct Call {
     pub(super) lane: Lane,
-    /// A version that was current after this needs no look.
+    /// A remembered version that was current after this instant need not be read again.
     pub(super) fresh_after: Instant,
-    /// On a version that is not older, it may write without a look. The condition checks it.
+    /// The call may write on a remembered version up to this age without reading it first. The write's condition checks it.
     pub(super) guess_within: Duration,
 }
 
 impl Call {
-    /// A holder's object has seldom changed since its last write.
+    /// A holder writes without reading first, because its object has seldom changed since its last write.
     pub(super) fn of_holder() -> Self {
         Self { lane: Lane::Holders, fresh_after: Instant::now(), guess_within: Duration::MAX }
     }
 
-    /// A write in vain costs more than a look.
+    /// A newcomer usually reads first, because a refused write costs more than a read.
     pub(super) fn of_newcomer(fresh_after: Instant) -> Self {
         Self { lane: Lane::Others, fresh_after, guess_within: Duration::from_secs(1) }
     }
@@ -70,7 +78,7 @@ impl Written {
     }
 }
 
-/// A write whose outcome only a look can show.
+/// A write whose outcome only a read of the object can show.
 struct Attempt<T> {
     write: WriteId,
     sent: Instant,
@@ -85,7 +93,7 @@ struct Change<'a, T> {
     call: Call,
     patience: Patience,
     attempts: Vec<Attempt<T>>,
-    /// The last write has had no look after it.
+    /// The object must be read before the next decision, as after a write.
     must_look: bool,
     may_have_written: bool,
 }
@@ -100,14 +108,14 @@ impl Store {
     ) -> Result<Changed<T>> {
         let key = self.place.keys.lock(&slot.name);
         let (mut shared, mut own) = (None, Known::default());
-        let turn = async {
+        let ready = async {
             shared = match call.lane {
                 Lane::Holders => clock::within(HOLDERS_WAIT, slot.known.lock()).await.ok(),
                 Lane::Others => Some(slot.known.lock().await),
             };
             self.lane(call.lane).acquire().await
         };
-        let Ok(_permit) = clock::within(self.place.config.call_limit, turn).await else {
+        let Ok(_permit) = clock::within(self.place.config.call_limit, ready).await else {
             let busy = "earlier calls still wait for their answers";
             return Err(RequestError::new(Cause::Unreachable, busy).at(&self.place.url()));
         };
@@ -139,7 +147,7 @@ impl Store {
 }
 
 impl<T> Change<'_, T> {
-    /// A look if it is needed, a decision, and its write. `None`: look now.
+    /// Reads the object if needed, decides, and writes. `None` means that another round must read it at once.
     async fn go_on(
         &mut self,
         known: &mut Known,
@@ -185,7 +193,7 @@ impl<T> Change<'_, T> {
             record.holders.iter_mut().for_each(|holder| holder.since = time);
         }
         let (bytes, condition) = (record.to_bytes().into(), Condition::as_read(known.version()));
-        // Set before, since this future may be dropped.
+        // The flag is set before the write, since this future may be dropped.
         let was_under_way = std::mem::replace(&mut known.has_write_under_way, true);
         let sent = Instant::now();
         self.attempts.push(Attempt { write: record.write.clone(), sent, value });
@@ -199,7 +207,7 @@ impl<T> Change<'_, T> {
             self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
         })?;
         if is_first {
-            // Only a look shows the first token.
+            // The first token comes from `Last-Modified`, which only a read shows.
             (self.may_have_written, known.asked_at, known.has_write_under_way) =
                 (true, None, false);
             return Ok(None);

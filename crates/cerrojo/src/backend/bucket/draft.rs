@@ -13,6 +13,7 @@ use crate::{
     spi::{Admission, Load, Request, no_downgrade, not_held, other_total},
 };
 
+/// How many earlier terms with longer TTLs a holder keeps. Beyond that, the two earliest are merged.
 const LONGER_TERMS_MAX: usize = 8;
 
 /// A step's result, and whether it holds only once the draft is written.
@@ -139,7 +140,7 @@ impl<'a> Draft<'a> {
         let outlasts = |old: &&Term| old.ttl_ms > term.ttl_ms && now < watch.end_of_term(old);
         own.longer = own.terms().filter(outlasts).cloned().collect();
         if own.longer.len() > LONGER_TERMS_MAX {
-            // The later start with the longer TTL covers both of the earliest.
+            // Merges the two earliest terms: the later start with the longer TTL covers both.
             let earliest = own.longer.pop().map_or(0, |term| term.ttl_ms);
             own.longer
                 .last_mut()
@@ -195,7 +196,7 @@ impl<'a> Draft<'a> {
         if self.has_other_term(whose, last) { Decision::Leave(false) } else { self.release(whose) }
     }
 
-    /// Of the write that has started the holder's latest term.
+    /// The number of the write that has started the holder's latest term.
     pub(super) fn version(&self, whose: Whose) -> Option<u64> {
         let own = self.record.holders.iter().find(|own| whose.is(own))?;
         Some(own.term.write.number())
@@ -237,7 +238,7 @@ impl<'a> Draft<'a> {
         Decision::write_if(has_ended, Err(not_held(self.name)))
     }
 
-    /// In the order of [`Draft::holders`].
+    /// The owner and token of each holder, in the order of [`Draft::holders`].
     pub(super) fn grants(&self) -> impl Iterator<Item = Whose> {
         self.record.holders.iter().map(|holder| Whose { owner: holder.owner, token: holder.token })
     }
@@ -255,7 +256,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// For people: the store's clock counts without a margin.
+    /// The time that is left of a term. It is only displayed, so the store's clock counts without a margin.
     fn left_of(&self, term: &Term) -> Duration {
         let age = term.at.and_then(|at| self.age(at.saturating_add(1))).unwrap_or_default();
         term.ttl().saturating_sub(age).min(self.known.watch.end_of_term(term).since(self.now))

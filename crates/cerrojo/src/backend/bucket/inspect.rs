@@ -24,7 +24,7 @@ use crate::{
 
 /// How many objects are read at once.
 const BATCH: usize = 16;
-/// A free name is deleted after so long. The store's clock would have to go back as far to repeat a token.
+/// A free name is deleted after this time. The store's clock would have to go back as far to repeat a token.
 const PRUNE_AFTER_SECS: u64 = 86_400;
 /// After this a prune starts nothing more, so that it answers within the time limit of a call.
 const PRUNE_TIME: Duration = Duration::from_secs(CALL_LIMIT.as_secs() / 2);
@@ -171,7 +171,8 @@ impl Store {
         Ok(self.change(&self.slots.of(name), Call::with_a_look(), step).await?.value)
     }
 
-    /// A deletion without a condition could come late, and free what the next holder has.
+    /// Deletes a free object, on the condition of its version. A late deletion without a condition could remove the next holder's
+    /// lock.
     async fn delete(&self, key: &str, old_secs: u64, may_delete: &OnceCell<bool>) -> Answer<bool> {
         let (objects, probes) = (&self.place.objects, self.place.keys.probes());
         let attempt = async || {

@@ -8,7 +8,7 @@ use crate::{LockName, net::url::Parsed};
 const PREFIX_BYTES_MAX: usize = 180;
 /// Folders, and servers that keep objects in folders, allow 255 bytes between two slashes.
 const PART_BYTES_MAX: usize = 200;
-/// It sorts before the slash and before all digits, so keys are in the order of their names.
+/// The dot sorts before the slash and before all digits, so keys are in the order of their names.
 const SUFFIX: &str = ".json";
 
 #[derive(Debug)]

@@ -105,7 +105,7 @@ pub(super) async fn free(
 ) -> Result<()> {
     let step = |draft: &mut Draft<'_>| match step(draft) {
         Decision::Write(was_held) => Decision::Write(Some(was_held)),
-        // Either that write has released it and another has followed, or it was not held.
+        // Either our unanswered write released the lease and was overwritten since, or the lease was not held.
         Decision::Leave(_) if draft.may_have_written => Decision::Leave(None),
         Decision::Leave(was_held) => Decision::Leave(Some(was_held)),
     };

@@ -15,7 +15,8 @@ use crate::{
 pub(super) const FORMAT: u32 = 1;
 /// The size of a record without holders. One with a holder is longer, so a list shows which names may be held.
 pub(super) const FREE_BYTES: RangeInclusive<u64> = 100..=200;
-/// The first token of a name is the second of its creation, shifted by this. So a name that was deleted begins higher than it ended.
+/// A name's first token is its object's `Last-Modified` in seconds, shifted by this many bits. Each grant adds 1. So a name that
+/// was deleted begins higher than it ended. Tokens stay below 2^53 until the year 2242.
 const TOKEN_SHIFT: u32 = 20;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -48,7 +49,7 @@ pub(super) struct Holder {
     /// The lock was broken: no more renewals.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) closing: bool,
-    /// Of the grant or the last renewal.
+    /// The term of the grant, or of the last renewal.
     pub(super) term: Term,
     /// Earlier terms with longer TTLs, the latest first. The lease lasts until all have ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -64,7 +65,7 @@ pub(super) struct Holder {
 pub(super) struct Term {
     pub(super) write: WriteId,
     pub(super) ttl_ms: u32,
-    /// The `Last-Modified` of that write, or of a later one. Only a reader can know it.
+    /// The `Last-Modified` of that write or of a later one, in seconds. The next client that reads the object fills it in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) at: Option<u64>,
 }
@@ -91,7 +92,7 @@ impl Record {
         }
     }
 
-    /// Fills in what only the object's `Last-Modified` says. The next write spells it out.
+    /// Parses the object, and fills in the values that come from its `Last-Modified`. The next write stores them.
     pub(super) fn read(object: &Object) -> Answer<Self> {
         let mut record: Self = parse(&object.bytes)?;
         let first = object.modified_secs.checked_mul(1 << TOKEN_SHIFT).and_then(NonZeroU64::new);

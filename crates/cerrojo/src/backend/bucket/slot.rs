@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{LockName, clock::Instant, objects::values::Version, runtime::mutex::Mutex};
 
-/// So many names are remembered beside those that are in use.
+/// The most names that are remembered beside those in use.
 const REMEMBERED_MAX: usize = 10_000;
 
 pub(super) struct Slot {
@@ -80,7 +80,7 @@ impl Slots {
 }
 
 impl Table {
-    /// To forget a name is safe: its watch begins again.
+    /// Forgets names that are not in use. This is safe: the client then watches their terms from the start again.
     fn sweep(&mut self) {
         let mut remembered = 0;
         self.slots.retain(|_, slot| {

@@ -27,10 +27,10 @@ use crate::{
 
 /// How many calls of each [`Lane`] run at once. Each needs one connection.
 const CALLS_MAX: usize = 16;
-/// A store whose answers have no date is asked for its time no more often.
+/// If a store's answers have no date, its clock is read at most once in this time.
 const CLOCK_READ_EVERY: Duration = Duration::from_secs(5);
 
-/// Calls wait for a connection in two lines, so that waiters never delay a renewal.
+/// Calls wait for a connection in two queues, so that waiters never delay a renewal.
 #[derive(Clone, Copy)]
 pub(super) enum Lane {
     Holders,
@@ -97,7 +97,8 @@ impl Place {
         self.patience().repeat(&create).await
     }
 
-    /// A proxy with a clock of its own can make a young object look old.
+    /// Refuses a server whose `Date` is ahead of its `Last-Modified`. A proxy with its own clock can make a young object look
+    /// old.
     async fn check_clock(&self) -> Answer<()> {
         let Some(margin) = self.config.clock_margin else { return Ok(()) };
         let start = Instant::now();
@@ -124,7 +125,7 @@ impl Place {
 pub(super) struct Store {
     pub(super) place: Arc<Place>,
     pub(super) id: StoreId,
-    /// It cleans up after another client, and does not know which writes that one has sent.
+    /// This client cleans up after another one, and does not know which writes that one has sent.
     pub(super) is_successor: bool,
     pub(super) slots: Slots,
     for_holders: Semaphore,

@@ -10,6 +10,9 @@ use crate::{
     spi::{Acquired, Refusal, Request},
 };
 
+/// Asks again after each refusal, until the request's deadline. By default the pauses grow from 1 s to 5 s, each by half.
+///
+/// The waiter wakes earlier when a lease that it has watched ends, or when its own client frees the name.
 pub(super) async fn acquire(
     store: &Arc<Store>,
     request: &Request,
@@ -48,12 +51,12 @@ pub(super) fn time_to_win(longest: Duration) -> Duration {
     longest * 13 / 10 + Duration::from_millis(500)
 }
 
-/// A fifth of the longest at first, and half as much again each time.
+/// The first pause is a fifth of the longest, and each later one grows by half.
 fn next_pause(last: Duration, longest: Duration) -> Duration {
     (last * 3 / 2).clamp(longest / 5, longest)
 }
 
-/// From 70 % to 130 %.
+/// A random time from 70 % to 130 % of the pause.
 fn with_jitter(pause: Duration) -> Duration {
     pause / 10 + rng::jitter(pause * 6 / 5)
 }

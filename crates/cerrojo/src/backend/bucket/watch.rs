@@ -9,7 +9,7 @@ use std::{collections::HashMap, time::Duration};
 use super::record::{Holder, Record, Term};
 use crate::{clock::Instant, objects::values::WriteId};
 
-/// For a clock that runs faster than the holder's: 1 % and this.
+/// A watch lasts longer than the TTL by 1 % plus this time, in case our clock runs faster than the holder's.
 const ALLOWANCE: Duration = Duration::from_millis(100);
 
 /// One answer of the store that has shown a version.

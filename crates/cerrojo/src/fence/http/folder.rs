@@ -26,7 +26,7 @@ use crate::{
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 /// With the checksum and the longest suffix, a file's name stays below 255 bytes.
 const STEM_BYTES_MAX: usize = 180;
-/// Shorter than the layer's time limit for a call.
+/// How long a call waits for the file lock. This is shorter than the layer's time limit for a call.
 const WAIT: Duration = Duration::from_secs(5);
 
 /// Keeps the state in a folder on a local filesystem, for all processes of one machine.
@@ -147,7 +147,8 @@ impl Turns for FolderTurns {
     }
 }
 
-/// A long name is cut, and gets a checksum. Two names that still meet share a fence, which is safe.
+/// The resource as a file name, percent-encoded. A long name is cut, and gets a checksum. Two names that still collide share a
+/// fence, which is safe.
 fn stem(resource: &str) -> String {
     let mut stem = utf8_percent_encode(resource, ENCODED).to_string();
     if stem.is_empty() || stem.len() > STEM_BYTES_MAX {

@@ -22,12 +22,13 @@ use crate::{
 
 /// The time limit of each call to the state.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
-/// Between looks at a turn that another process has.
+/// The pauses between attempts to take a turn that another request has. They go on for the layer's `wait`, 10 s by default.
 const LOOKS: Pauses = Pauses::millis(1, 100);
-/// Between attempts to give a turn back, and for how long they go on.
+/// The pauses between attempts to free a turn. The attempts go on for [`LEAVE_LIMIT`].
 const LEAVE_PAUSES: Pauses = Pauses::millis(50, 2_000);
 const LEAVE_LIMIT: Duration = Duration::from_secs(60);
-/// After this time in the service, a request lets the next one of this process look at the state: an operator may reopen it.
+/// After this time in the service, a request gives up the front of its process's queue. The next request then polls the state,
+/// and notices if an operator reopens the resource.
 const FRONT_LIMIT: Duration = Duration::from_secs(1);
 
 /// The error of an inner service that has certainly not begun the request, such as a client that could not connect.
@@ -43,7 +44,7 @@ type Answer = Result<Response<Body>, Problem>;
 
 /// What all requests of one layer share.
 #[derive(Debug)]
-pub(super) struct Gate {
+pub(super) struct Admission {
     turns: Box<dyn Turns>,
     queues: Queues,
     memory: Memory,
@@ -59,7 +60,7 @@ pub(super) struct Limits {
 
 /// A request that has been read.
 pub(super) struct Visit {
-    pub(super) gate: Arc<Gate>,
+    pub(super) admission: Arc<Admission>,
     pub(super) limits: Limits,
     pub(super) resource: String,
     pub(super) grant: PresentedGrant,
@@ -75,10 +76,10 @@ enum End {
     Unanswered(Problem),
 }
 
-impl Gate {
+impl Admission {
     pub(super) fn new(turns: Box<dyn Turns>) -> Self {
         let tasks = TaskTracker::new();
-        // It still takes tasks, and can now be awaited.
+        // A closed tracker still accepts tasks, and only a closed one can be awaited.
         tasks.close();
         Self { turns, queues: Queues::default(), memory: Memory::default(), tasks }
     }
@@ -92,10 +93,11 @@ impl Visit {
     /// From its first call to the state, the request goes on in a task of its own: a client that leaves must not end the turn.
     pub(super) async fn pass(self, work: Work) -> Answer {
         let deadline = Deadline::after(self.limits.wait);
-        let front = clock::until(deadline.instant(), self.gate.queues.front(&self.resource)).await;
+        let front =
+            clock::until(deadline.instant(), self.admission.queues.front(&self.resource)).await;
         let (client, answer) = oneshot::channel();
-        // Without the front, one look at the state still tells a stale request from a busy one.
-        self.gate.tasks.clone().spawn(self.take_turn(work, front.ok(), deadline, client));
+        // A request that timed out in the queue still asks the state once, to learn whether it is stale or busy.
+        self.admission.tasks.clone().spawn(self.take_turn(work, front.ok(), deadline, client));
         let ended =
             || Problem::indeterminate(StatusCode::INTERNAL_SERVER_ERROR, "the fence failed");
         answer.await.unwrap_or_else(|_| Err(ended()))
@@ -110,7 +112,7 @@ impl Visit {
     ) {
         let gives_up = || deadline.has_passed() || client.is_closed();
         let (answer, must_leave) = match self.enter(gives_up).await {
-            // That client may have gone on with its next request.
+            // The client has left, and may have sent its next request. So this one must not reach the service.
             Ok(Ok(())) if client.is_closed() => return self.leave_patiently().await,
             Ok(Ok(())) => match self.serve(work, &mut front).await {
                 End::Over(answer) => (answer, self.leave_once().await.is_err()),
@@ -128,7 +130,7 @@ impl Visit {
     }
 
     async fn enter(&self, gives_up: impl Fn() -> bool) -> Result<Result<(), Problem>> {
-        let (turns, mut backoff) = (&self.gate.turns, Backoff::default());
+        let (turns, mut backoff) = (&self.admission.turns, Backoff::default());
         loop {
             let entry = match &self.lock {
                 Some(lock) => turns.enter_named(&self.resource, self.grant, lock, &self.turn),
@@ -154,12 +156,12 @@ impl Visit {
 
     /// Whether another request's turn may be freed.
     fn is_over(&self, turn: &TurnId) -> bool {
-        let is_too_old = |limit| self.gate.memory.age(turn, Instant::now()) >= limit;
+        let is_too_old = |limit| self.admission.memory.age(turn, Instant::now()) >= limit;
         if self.limits.reopen_after.is_some_and(is_too_old) {
             tell!(warn, resource = self.resource, "reopening after a request without an answer");
             return true;
         }
-        self.gate.memory.has_ended(turn)
+        self.admission.memory.has_ended(turn)
     }
 
     async fn serve(&self, work: Work, front: &mut Option<Front>) -> End {
@@ -223,7 +225,7 @@ impl Visit {
             cause,
             "a request got no answer, so its resource is closed until it is reopened"
         );
-        self.gate.memory.age(&self.turn, begun);
+        self.admission.memory.age(&self.turn, begun);
         End::Unanswered(problem)
     }
 
@@ -240,14 +242,15 @@ impl Visit {
     }
 
     async fn leave_once(&self) -> Result<()> {
-        self.gate.memory.end(self.turn.clone());
-        limited(self.gate.turns.leave(&self.resource, &self.turn)).await
+        self.admission.memory.end(self.turn.clone());
+        limited(self.admission.turns.leave(&self.resource, &self.turn)).await
     }
 
     async fn leave_patiently(&self) {
         let (deadline, mut backoff) = (Deadline::after(LEAVE_LIMIT), Backoff::default());
-        self.gate.memory.end(self.turn.clone());
-        while let Err(error) = limited(self.gate.turns.leave(&self.resource, &self.turn)).await {
+        self.admission.memory.end(self.turn.clone());
+        while let Err(error) = limited(self.admission.turns.leave(&self.resource, &self.turn)).await
+        {
             if deadline.has_passed() {
                 let (resource, cause) = (&self.resource, causes(&error));
                 return tell!(

@@ -1,4 +1,4 @@
-//! The service's side: reads a request, and takes it through the gate.
+//! The service's side: reads a request, and takes it through the admission.
 
 use std::{
     convert::Infallible,
@@ -17,7 +17,7 @@ use tower_service::Service;
 
 use super::{
     body::{Body, BoxError, Unread},
-    gate::{Gate, Limits, NotSent, Visit, Work, causes, not_sent},
+    gate::{Admission, Limits, NotSent, Visit, Work, causes, not_sent},
     headers::{grant_in, has_none, lock_in, overrides_method},
     problem::Problem,
     resource::{RESOURCE_BYTES_MAX, climbs, path_resource},
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::fence::{PresentedGrant, state::DEFAULT_WAIT};
 
-/// A client that stalls in its body keeps a connection, of which a server has only so many.
+/// How long a request's body may stall. Such a client occupies one of the server's connections.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 type Naming = dyn Fn(&Parts) -> Option<String> + Send + Sync;
@@ -38,7 +38,7 @@ type Call = Box<dyn FnOnce(Request<Body>) -> Work + Send>;
 /// load: an error from inside closes the resource, unless it is [`NotSent`].
 #[derive(Clone)]
 pub struct FenceLayer {
-    gate: Arc<Gate>,
+    admission: Arc<Admission>,
     limits: Limits,
     naming: Arc<Naming>,
     reads: Reads,
@@ -68,7 +68,7 @@ impl FenceLayer {
     pub fn new(turns: impl Turns) -> Self {
         let body_bytes_max = Self::BODY_BYTES_MAX;
         Self {
-            gate: Arc::new(Gate::new(Box::new(turns))),
+            admission: Arc::new(Admission::new(Box::new(turns))),
             limits: Limits { wait: DEFAULT_WAIT, reopen_after: None, body_bytes_max },
             naming: Arc::new(|head| Some(path_resource(head.uri.path(), usize::MAX))),
             reads: Reads::Fenced,
@@ -129,7 +129,7 @@ impl FenceLayer {
     ///
     /// May be dropped at any time.
     pub async fn idle(&self) {
-        self.gate.idle().await;
+        self.admission.idle().await;
     }
 
     async fn answer(self, request: Request<Body>, call: Call) -> Result<Response<Body>, Problem> {
@@ -141,7 +141,7 @@ impl FenceLayer {
         let Some(resource) = (self.naming)(&head).filter(|_| !is_open) else {
             return call(Request::from_parts(head, body)).await.map_err(|error| unfenced(&*error));
         };
-        // Also before a refusal: a connection that is closed with unread data may lose the answer.
+        // The body is read even before a refusal: a connection that is closed with unread data may lose the answer.
         let body = body.read(self.limits.body_bytes_max, SILENCE_MAX).await;
         let (grant, resource) = (grant_of(&head)?, checked(resource)?);
         let lock = lock_in(&head.headers)?;
@@ -151,8 +151,8 @@ impl FenceLayer {
         let body = body.map_err(|why| self.unread(why))?;
         head.extensions.insert(grant);
         let work = async move { call(Request::from_parts(head, body)).await }.boxed();
-        let (Self { gate, limits, .. }, turn) = (self, TurnId::random());
-        Visit { gate, limits, resource, grant, lock, may_write, turn }.pass(work).await
+        let (Self { admission, limits, .. }, turn) = (self, TurnId::random());
+        Visit { admission, limits, resource, grant, lock, may_write, turn }.pass(work).await
     }
 
     fn unread(&self, why: Unread) -> Problem {

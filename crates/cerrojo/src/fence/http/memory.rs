@@ -8,6 +8,7 @@ use crate::{Instant, runtime::mutex::Mutex};
 /// How many turns of each kind are remembered.
 const TURNS_MAX: usize = 1024;
 
+/// What one process remembers of turns. Forgetting a turn only keeps its resource closed for longer.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     /// Our own turns whose request is certainly not in the service. A late or lost call may still show them as taken.

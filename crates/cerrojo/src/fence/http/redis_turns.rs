@@ -21,7 +21,8 @@ static LEAVE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("../l
 
 /// Keeps the state in Redis, where it is [as durable as that server](crate::fence::redis).
 ///
-/// A resource's turn is [a key](Self::key) with a fence like any other.
+/// A resource's turn is [a key](Self::key) with a fence like any other. Only turns begin with `cerrojo-fence:turn:`, so an ACL
+/// can allow `DEL` for turns alone.
 #[derive(Clone)]
 pub struct RedisTurns<C> {
     redis: C,
@@ -58,7 +59,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> RedisTurns<C> {
             Err(KeyError::OtherStore { expected, .. }) => Ok(Entry::OtherStore(Some(expected))),
             Err(KeyError::OtherLock(refusal)) => Err(other_lock(refusal)),
             Err(error @ KeyError::Damaged { .. }) => Err(failed(ErrorKind::Corrupt, error)),
-            // The driver may have sent it twice, so even a refusal proves nothing.
+            // The driver may have sent the script twice, so even a refusal proves nothing.
             Err(error) => Err(failed(ErrorKind::Indeterminate, error)),
         }
     }
@@ -104,7 +105,7 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Turns for RedisTurns<C> 
     }
 }
 
-/// Without the connection, which may show a password.
+/// Leaves out the connection, which may show a password.
 impl<C> fmt::Debug for RedisTurns<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RedisTurns").field("service", &self.service).finish_non_exhaustive()

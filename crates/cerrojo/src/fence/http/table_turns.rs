@@ -127,7 +127,7 @@ impl TableTurns {
             (&turn.as_str(), Type::TEXT),
             (&lock.map(LockName::as_str), Type::TEXT),
         ];
-        // A table of an earlier release has only the first.
+        // A table of an earlier release has no function that takes a lock name.
         let statement = if lock.is_none() { ENTER } else { ENTER_NAMED };
         let holder = self.call(statement, &parameters).await?.and_then(|row| row.try_get(0));
         match holder.map_err(|error| refused(error, resource, grant, lock)) {

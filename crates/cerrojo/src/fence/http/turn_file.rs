@@ -14,7 +14,10 @@ use crate::fence::{FileError, replace, state::StateFile};
 
 const SUFFIX: &str = ".turn";
 
-/// Whoever changes it holds the lock of its fence.
+/// The file of one resource's turn. Change it only under the fence's file lock.
+///
+/// It has one line with the turn's id and the resource. A free turn has dashes in place of the id, and any other contents mean
+/// that the turn is taken. The line is overwritten in place, which needs one sync and no change to the folder.
 pub(super) struct TurnFile(PathBuf);
 
 pub(super) struct Taken {
@@ -61,7 +64,8 @@ impl TurnFile {
         written.inspect_err(|_| drop(replace::remove(&self.0))).map(|()| turn)
     }
 
-    /// Without a sync: a turn that returns after a power loss only keeps its resource closed. Returns whether it was freed.
+    /// Frees the turn, and returns whether it did. It needs no sync: a turn that returns after a power loss only closes its
+    /// resource.
     pub(super) fn free(&self, only: Option<&TurnId>) -> Result<bool, FileError> {
         let Some(taken) = self.read()?.filter(|taken| only.is_none_or(|turn| *turn == taken.by))
         else {

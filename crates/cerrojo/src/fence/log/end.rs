@@ -29,7 +29,7 @@ pub(super) struct KnownEnd {
     pub(super) lowered: u64,
 }
 
-/// Whoever changes it holds the lock of the log's fence.
+/// The file `LOG.fence.cerrojo-end`. Change it only under the fence's file lock.
 pub(in crate::fence) struct EndFile(PathBuf);
 
 impl EndFile {
@@ -46,7 +46,7 @@ impl EndFile {
         replace::remove(&self.0)
     }
 
-    /// Somebody who may read the log but not this file reads the whole log.
+    /// Returns `None` also if this file cannot be read. The caller then reads the whole log.
     pub(super) fn load(&self) -> Result<Option<KnownEnd>, FileError> {
         let why = "remove the file. The next append reads the whole log, and writes it again";
         match replace::parsed(&self.0, why, KnownEnd::from_line) {
@@ -55,12 +55,13 @@ impl EndFile {
         }
     }
 
-    /// Durably, with the mode and owner of `log`.
+    /// Replaces the file durably, with the mode and owner of `log`.
     pub(super) fn replace(&self, known: KnownEnd, log: &Path) -> Result<(), FileError> {
         replace::replace_as(&self.0, replace::regular(log)?.as_ref(), known.to_line().as_bytes())
     }
 
-    /// In place and without a sync, if the file is as we left it. A snapshot by hard links must keep its own line.
+    /// Overwrites the file without a sync. If it has another length, or a second hard link from a snapshot, it is replaced
+    /// instead.
     pub(super) fn update(&self, known: KnownEnd, log: &Path) -> Result<(), FileError> {
         let line = known.to_line();
         let is_in_place = replace::regular(&self.0)?
@@ -75,7 +76,7 @@ impl EndFile {
 }
 
 impl KnownEnd {
-    /// All lines have one length.
+    /// The numbers are padded, so that a new line can overwrite the old one in place.
     fn to_line(self) -> String {
         let Self { last, end, changed, lowered } = self;
         sealed(&format!(

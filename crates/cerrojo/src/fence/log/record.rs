@@ -72,7 +72,7 @@ impl Record {
         [self.header(at).as_bytes(), &self.bytes, b"\n"].concat()
     }
 
-    /// Where the record stands is part of the sum, so that a record within the bytes of another is none.
+    /// The checksum covers the record's position, so that a record inside another record's contents is not valid.
     fn header(&self, at: u64) -> String {
         let words = format!("{RECORD_MAGIC}{} {} {}", self.token, self.store, self.bytes.len());
         let mut sum = crc32fast::Hasher::new();

@@ -86,7 +86,7 @@ pub(super) fn open_at(path: &Path, at: u64) -> io::Result<BufReader<File>> {
 }
 
 impl Whole {
-    /// As far as whole records go on from `at`.
+    /// Reads whole records from `at`, for as long as there are any.
     pub(super) fn scan(path: &Path, at: u64, file_end: u64) -> io::Result<Self> {
         let mut whole = Self { last: at, end: at, ..Self::default() };
         if at >= file_end {

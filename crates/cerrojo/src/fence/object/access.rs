@@ -25,7 +25,7 @@ use crate::{
 
 const NO_DATA: &str = "names a data object that is missing: restore that object, or write new data";
 
-/// While the write of a small object has no answer, the object is read so often.
+/// While the write of a small object has no answer, the object is read at this interval.
 const WATCH_EVERY: Duration = Duration::from_millis(500);
 const WATCHED_BYTES_MAX: usize = 64 << 10;
 
@@ -91,7 +91,7 @@ struct Change<F> {
 }
 
 impl Access<'_> {
-    /// Writes the head that `raise` makes, if that is another one, and returns the object. To do so twice does no harm.
+    /// Writes the head that `raise` returns, if it differs from the current head, and returns the object. Safe to repeat.
     pub(super) async fn with_head(
         &mut self,
         raise: &(dyn Fn(&Current) -> Result<Head, ObjectError> + Sync),
@@ -269,7 +269,7 @@ impl Access<'_> {
         Ok(Bytes::new())
     }
 
-    /// Nobody else writes this key, and each try has the same bytes.
+    /// Uploads the data under a new key. This needs no condition: nobody else writes the key, and each try has the same bytes.
     async fn upload(&self, data: Bytes, uploads: &mut Vec<WriteId>) -> Result<WriteId, Setback> {
         let (id, mut patience) = (WriteId::random(), self.patience.clone());
         let key = data_key(self.key, &id);
@@ -307,7 +307,7 @@ impl Access<'_> {
         self.patience.bound(self.site.objects.put(self.key, bytes, condition)).await
     }
 
-    /// The lock may be elsewhere, so nobody may have tried this server yet.
+    /// Tests the server's conditional writes. The lock may be in another store, so `store init` may never have tested them.
     async fn probe_before_creating(&self, current: &Current) -> Answer<()> {
         if current.version.is_none() && !self.site.is_probed.load(Ordering::Relaxed) {
             let prefix = format!("{}.probe-", self.key);
@@ -323,7 +323,7 @@ impl Access<'_> {
         self.remove(&change.uploads, now.data.as_ref()).await;
     }
 
-    /// What cannot be removed only takes room.
+    /// Deletes data objects. A failure is only logged, since a leftover object does no harm.
     async fn remove(&self, all: &[WriteId], except: Option<&WriteId>) {
         for id in all.iter().filter(|id| Some(*id) != except) {
             let key = data_key(self.key, id);

@@ -37,7 +37,8 @@ pub(super) struct Head {
     #[serde(with = "as_text")]
     written: u64,
     write: WriteId,
-    /// How often the data has changed, and the ids of the last changes.
+    /// How often the data has changed. `recent` has the ids of the last changes, so that a writer without an answer can find out
+    /// whether its change was made, even after a newer holder's. A change keeps its id through all retries.
     #[serde(default)]
     pub(super) changes: u64,
     #[serde(default)]
@@ -70,7 +71,7 @@ pub(super) enum Fate {
 }
 
 impl Head {
-    /// Of an object that does not exist.
+    /// The head of an object that does not exist.
     pub(super) fn missing() -> Self {
         Self {
             cerrojo_fence: FORMAT,
@@ -87,7 +88,7 @@ impl Head {
         }
     }
 
-    /// The head and the bytes after it. The error goes on from the object's name.
+    /// Splits an object into its head and the bytes after it. The error's text is meant to follow the object's name.
     pub(super) fn split(mut bytes: Bytes) -> Result<(Self, Bytes), &'static str> {
         if !bytes.starts_with(OBJECT_MAGIC) {
             return Err(NOT_FENCED);

@@ -17,7 +17,7 @@ use crate::{
 
 const TABLE: &str = include_str!("../sql/fence.sql");
 const GRANT: &str = include_str!("../sql/grant.sql");
-/// Without the lock's name, and with it. A table of an earlier release has only the first.
+/// The statement without a lock name, and the one with it. A table of an earlier release has only the first function.
 const ADMIT: [&str; 2] = [
     "SELECT \"cerrojo\".\"fence_admit\"($1::uuid, $2, $3)",
     "SELECT \"cerrojo\".\"fence_admit_named\"($1::uuid, $2, $3, $4)",
@@ -96,9 +96,11 @@ impl FenceTable {
 
     /// Admits a token that is not smaller than the greatest seen of this resource, and remembers it when the transaction commits.
     ///
-    /// Under an exclusive grant, call it before anything else in every transaction that touches the resource, also in one that only reads, and commit that too: a rolled
-    /// back transaction raises nothing, so what was read in it may be overwritten by an older holder. At any isolation level, but not in a READ
-    /// ONLY transaction, nor inside of a savepoint: to roll back to that would lower the fence again.
+    /// Under an exclusive grant, call it first in every transaction that touches the resource. Commit even a transaction that
+    /// only reads: a rollback does not raise the fence, so an older holder could still overwrite what was read.
+    ///
+    /// It works at any isolation level, but not in a READ ONLY transaction. It is refused inside a savepoint, because a rollback
+    /// to the savepoint would lower the fence again.
     ///
     /// It waits for the end of any transaction that was admitted before, for at most the session's `lock_timeout`. Pass the
     /// fences of several resources in the same order everywhere, as with any rows. A resource's name has 1 to 1024 bytes without

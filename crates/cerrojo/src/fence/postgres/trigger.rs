@@ -18,6 +18,36 @@ const PRESENT: &str = "SELECT set_config('cerrojo.token', $1, true), \
 ///
 /// The trigger refuses each `INSERT`, `UPDATE`, `DELETE` and `TRUNCATE` unless the fence admits the token in the setting
 /// `cerrojo.token`. It sees no reads, and with [`by`](Self::by) no missing rows. So first call the SQL function `cerrojo.fence_check`, or [`FenceTable::admit`].
+///
+/// Without that call, a grant's first write fails with SQLSTATE `40001` if it meets another write. Unlike `admit`, the trigger works
+/// inside a savepoint.
+///
+/// The role that applies the SQL must be a member of the table's owner and of the fences' owner. Otherwise, give the fences a
+/// schema of their own.
+///
+/// # Changes to the table
+///
+/// * **A renamed table** keeps the name of its fence.
+/// * **A new partition** has its rows fenced, but apply the SQL again. Until then, its `TRUNCATE` is not fenced, a direct write to it
+///   does not notice a replaced column, and it has no trigger after `DETACH`.
+/// * **A table that becomes a partition,** or moves to another parent, stays fenced. If a detached partition has got triggers of its
+///   own, call `fence_unprotect` on it before `ATTACH`.
+/// * **After a change of inheritance,** apply the SQL again. Until then, a write through the new parent or to the new child may pass.
+/// * **Another resource, column or schema** in the SQL is refused with `42710`, because the new fences would admit any token.
+/// * **A dump of the table alone** is restored with an error, and without the trigger. Dump the fences' schema too.
+/// * **If the fence table is dropped,** all writes fail.
+/// * **Not fenced** are `session_replication_role = replica`, `DISABLE TRIGGER`, `ALTER TABLE` and `DROP TABLE`.
+///
+/// # With a fence for each value
+///
+/// * The trigger checks the old and the new value of each row. NULL shares the fence of the empty text. A fence's name with its
+///   value has at most 1,024 bytes.
+/// * All writes fail with `CR010` on a detached partition, or while a child table lacks the trigger.
+/// * They also fail with `CR010` after the column is renamed, replaced, or given another type. Changes among the integer types, or
+///   between `text` and `varchar`, are allowed. After a restore, only the name and type are checked until you apply the SQL again.
+/// * `ALTER TABLE … USING` can give the column other values, and so **new fences**. Stop all holders first.
+/// * Two statements deadlock if they meet the same values in opposite orders, or if one has a row and the other its fence. The newer
+///   holder may be the one that is aborted, and must then begin again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trigger {
     table: String,

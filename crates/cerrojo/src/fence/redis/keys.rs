@@ -2,7 +2,9 @@
 
 /// The key that holds the fence of `key`: `cerrojo-fence:{KEY}`, or `cerrojo-fence:tagged:KEY` if `key` has a hash tag.
 ///
-/// Both are in one slot of a cluster, unless `key` is empty, or contains `}` without having a hash tag.
+/// The key and its fence are in one slot of a cluster, unless `key` is empty, or contains `}` without having a hash tag.
+///
+/// Each key has a fence, and not each hash tag, because one tag often covers data under many locks.
 #[must_use]
 pub fn fence_key(key: &[u8]) -> Vec<u8> {
     if has_hash_tag(key) {
