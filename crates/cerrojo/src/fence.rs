@@ -19,28 +19,26 @@
 //! is a file. The features `postgres`, `redis` and `object-store` add fences for data in these servers. Each takes the grant
 //! [in the same way](Under): `file.under(&guard).read()`. The feature `tower` adds a fence for HTTP services.
 
-mod binding;
 mod check;
+mod disk;
 #[cfg(test)]
 mod edits;
 mod error;
 pub mod file;
-mod file_lock;
+mod format;
 #[cfg(feature = "tower")]
 pub mod http;
-mod line;
 pub mod log;
-mod name_file;
 #[cfg(feature = "object-store")]
 pub mod object;
 #[cfg(feature = "postgres")]
 pub mod postgres;
-mod readers;
 #[cfg(feature = "redis")]
 pub mod redis;
-mod replace;
 pub mod state;
-mod under;
 
-pub use self::{binding::OtherLock, check::Fence, error::FileError, under::Under};
+pub use self::{
+    check::{Fence, OtherLock, Under},
+    error::FileError,
+};
 pub use crate::values::presented::{NotAToken, PresentedGrant, PresentedToken, ReadOnly, Stale};

@@ -22,15 +22,13 @@
 mod backend;
 mod builder;
 mod change;
-mod config;
 mod draft;
+mod format;
 mod inspect;
-mod keys;
-mod lease;
-mod record;
 mod slot;
 mod store;
-mod waiting;
-mod watch;
 
-pub use self::{backend::Bucket, builder::Builder, lease::BucketLease};
+pub use self::{
+    backend::{Bucket, BucketLease},
+    builder::Builder,
+};

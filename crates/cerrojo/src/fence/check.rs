@@ -1,9 +1,12 @@
-//! The check that every fence makes.
+//! What all fences share: the check of a token, the check of its lock name, and `under`, which presents both.
 
 #[cfg(test)]
 mod model;
 
-use super::{PresentedToken, Stale};
+use std::fmt;
+
+use super::{PresentedGrant, PresentedToken, Stale};
+use crate::LockName;
 
 /// The check at one resource: remembers the greatest token that it has admitted, and the greatest that may have written.
 ///
@@ -95,6 +98,98 @@ impl Fence {
         Ok(())
     }
 }
+
+/// The fence is bound to a lock name, and the token came with another name or with none. Nothing was changed.
+///
+/// [`Under::of_lock`] presents a name.
+#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub struct OtherLock {
+    /// The name that the fence is bound to.
+    pub expected: LockName,
+    /// The name that came with the token.
+    pub presented: Option<LockName>,
+}
+
+impl fmt::Display for OtherLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the fence accepts only tokens of the lock {:?}, ", self.expected.as_str())?;
+        match &self.presented {
+            Some(name) => write!(
+                f,
+                "but this token is of {:?}: take that lock, or stop all holders and lower the fence",
+                name.as_str()
+            ),
+            None => f.write_str(
+                "but this token names no lock: present its name too (`--lock`, the header \
+                 Fencing-Lock, or `of_lock` in Rust)",
+            ),
+        }
+    }
+}
+
+/// The name that a fence is bound to once it has admitted the token. The first writer that presents a name binds it.
+pub(super) fn bound_after(
+    bound: Option<&LockName>,
+    presented: Option<&LockName>,
+    token: PresentedToken,
+) -> Result<Option<LockName>, OtherLock> {
+    match bound {
+        Some(expected) if presented != bound => {
+            Err(OtherLock { expected: expected.clone(), presented: presented.cloned() })
+        }
+        None if token.is_reader() => Ok(None),
+        _ => Ok(presented.cloned()),
+    }
+}
+
+/// The fence `F` with the grant that each access presents to it.
+///
+/// The grant is a copy: after a downgrade, call `under` again.
+///
+/// Where the fence has a method of the same name, the errors and the cancel safety are those of that method.
+#[must_use = "nothing is checked until the first access"]
+#[derive(Debug)]
+pub struct Under<'a, F> {
+    pub(super) fence: &'a F,
+    pub(super) grant: PresentedGrant,
+    pub(super) lock: Option<&'a LockName>,
+}
+
+impl<'a, F> Under<'a, F> {
+    /// Presents the name of the grant's lock too: `fence.under(&guard).of_lock(guard.name())`. Does no I/O.
+    ///
+    /// The first writer that presents a name binds the fence to it. From then on a token with another name, or with none, is
+    /// refused with [`OtherLock`], until the fence is lowered.
+    pub fn of_lock(self, name: &'a LockName) -> Self {
+        Self { lock: Some(name), ..self }
+    }
+}
+
+impl<F> Copy for Under<'_, F> {}
+
+impl<F> Clone for Under<'_, F> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+/// Gives a fence its method `under`.
+macro_rules! takes_a_grant {
+    ($fence:ty) => {
+        impl $fence {
+            /// Access under a grant: `&guard`, `(token, store_id)`, or a [`PresentedGrant`](crate::fence::PresentedGrant). Does no I/O.
+            pub fn under(
+                &self,
+                grant: impl Into<$crate::fence::PresentedGrant>,
+            ) -> Under<'_, Self> {
+                Under { fence: self, grant: grant.into(), lock: None }
+            }
+        }
+    };
+}
+
+pub(super) use takes_a_grant;
 
 #[cfg(test)]
 mod tests {

@@ -29,11 +29,11 @@ use std::{path::PathBuf, time::Duration};
 
 use super::{
     FileError, PresentedToken,
-    line::{OBJECT_MAGIC, RECORD_MAGIC, is_line, without_mark},
+    check::{Under, takes_a_grant},
+    disk,
+    format::{OBJECT_MAGIC, RECORD_MAGIC, is_line, without_mark},
     log::end::EndFile,
-    replace,
     state::{Access, State, StateFile},
-    under::{Under, takes_a_grant},
 };
 use crate::StoreId;
 
@@ -164,8 +164,8 @@ impl FencedFile {
         let file = self.clone();
         self.fence
             .locked(move |_| {
-                replace::with_its_folder(&file.path)?;
-                let old = replace::contents(&file.path)?;
+                disk::with_its_folder(&file.path)?;
+                let old = disk::contents(&file.path)?;
                 if old.as_deref().is_some_and(is_line) {
                     return Err(FileError::IsAState { path: file.path });
                 }
@@ -228,7 +228,7 @@ impl Under<'_, FencedFile> {
         let update = move |file: &FencedFile, old: Option<Vec<u8>>| {
             let old = old.as_deref();
             let new = file.admit_change(&access, old.unwrap_or_default(), || change(old).into())?;
-            replace::replace(&file.path, &new)
+            disk::replace(&file.path, &new)
         };
         self.fence.locked(update).await
     }

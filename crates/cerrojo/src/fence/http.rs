@@ -32,21 +32,16 @@
 //!
 //! Only after `indeterminate` has the service seen the request.
 
+mod admission;
 mod body;
-mod client;
-mod folder;
-mod gate;
+mod folder_turns;
 mod headers;
 mod layer;
-mod memory;
 mod problem;
-mod queue;
 #[cfg(feature = "redis")]
 mod redis_turns;
-mod resource;
 #[cfg(feature = "postgres")]
 mod table_turns;
-mod turn_file;
 mod turns;
 
 #[cfg(feature = "redis")]
@@ -54,12 +49,12 @@ pub use self::redis_turns::RedisTurns;
 #[cfg(feature = "postgres")]
 pub use self::table_turns::TableTurns;
 pub use self::{
+    admission::NotSent,
     body::Body,
-    client::{GrantLayer, WithGrant},
-    folder::FolderTurns,
-    gate::NotSent,
-    headers::{FENCING_LOCK, FENCING_SHARE, FENCING_STORE, FENCING_TOKEN, headers},
-    layer::{FenceLayer, Fenced},
-    resource::{RESOURCE_BYTES_MAX, path_resource},
+    folder_turns::FolderTurns,
+    headers::{
+        FENCING_LOCK, FENCING_SHARE, FENCING_STORE, FENCING_TOKEN, GrantLayer, WithGrant, headers,
+    },
+    layer::{FenceLayer, Fenced, RESOURCE_BYTES_MAX, path_resource},
     turns::{Entry, TurnId, Turns},
 };

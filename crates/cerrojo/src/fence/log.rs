@@ -16,7 +16,6 @@
 
 pub(super) mod end;
 mod record;
-mod scan;
 #[cfg(test)]
 mod tests;
 
@@ -27,18 +26,17 @@ use std::{
     time::Duration,
 };
 
+pub use self::record::{Damage, Record};
 use self::{
     end::{EndFile, KnownEnd},
-    record::Header,
-    scan::{CHANGED, Evidence, Rest, Whole, open_at},
+    record::{CHANGED, Evidence, Header, Rest, Whole, open_at},
 };
-pub use self::{record::Record, scan::Damage};
 use super::{
-    FileError, PresentedToken, file_lock,
-    line::RECORD_MAGIC,
-    replace,
+    FileError, PresentedToken,
+    check::{Under, takes_a_grant},
+    disk,
+    format::RECORD_MAGIC,
     state::{Access, State, StateFile},
-    under::{Under, takes_a_grant},
 };
 use crate::StoreId;
 
@@ -193,12 +191,12 @@ impl FencedLog {
         let log = self.clone();
         let look = move || {
             let mut start = [0; RECORD_MAGIC.len()];
-            let is_file = replace::regular(&log.path)?.is_some();
+            let is_file = disk::regular(&log.path)?.is_some();
             let is_read = is_file
                 && File::open(&log.path).is_ok_and(|mut file| file.read_exact(&mut start).is_ok());
             Ok(is_file && (log.end_file().exists() || is_read && start == RECORD_MAGIC.as_bytes()))
         };
-        file_lock::blocking(look).await.unwrap_or(false)
+        disk::blocking(look).await.unwrap_or(false)
     }
 
     /// From now on the fence accepts tokens of `store`: see [`StateFile::adopt`]. Records from the old store stay.
@@ -263,8 +261,8 @@ impl FencedLog {
     ) -> Result<T, FileError> {
         self.locked(move |log| {
             let found = log.find_sound(Depth::KnownEnd)?;
-            replace::with_its_folder(&log.path)?;
-            replace::with_one_name(&log.path)?;
+            disk::with_its_folder(&log.path)?;
+            disk::with_one_name(&log.path)?;
             log.fence.pass(&access, found.state())?;
             work(log, found)
         })
@@ -286,7 +284,7 @@ impl FencedLog {
         work: fn(&Self) -> Result<T, FileError>,
     ) -> Result<T, FileError> {
         let log = self.clone();
-        let alone = file_lock::blocking(move || {
+        let alone = disk::blocking(move || {
             let is_alone = || !log.fence.lock_path().exists();
             is_alone().then(|| work(&log)).filter(|_| is_alone()).transpose()
         });
@@ -312,9 +310,9 @@ impl FencedLog {
 
     fn find(&self, depth: Depth) -> Result<Found, FileError> {
         let known = self.end_file().load()?.unwrap_or_default();
-        let file = replace::regular(&self.path)?;
+        let file = disk::regular(&self.path)?;
         let (file_end, changed) =
-            file.map_or((0, 0), |file| (file.len(), replace::change_stamp(&file)));
+            file.map_or((0, 0), |file| (file.len(), disk::change_stamp(&file)));
         let scan =
             |at| Whole::scan(&self.path, at, file_end).map_err(FileError::io("read", &self.path));
         let is_as_left =
@@ -358,13 +356,12 @@ impl FencedLog {
     /// makes no second file.
     fn cut_torn_end(&self, found: &Found) -> Result<(), FileError> {
         let (Rest::Torn(torn), at) = (&found.rest, found.whole.end) else { return Ok(()) };
-        let path =
-            replace::beside(&self.path, &format!(".torn-{at}-{:08x}", crc32fast::hash(torn)));
-        if replace::contents(&path)?.is_some_and(|there| there != *torn) {
+        let path = disk::beside(&self.path, &format!(".torn-{at}-{:08x}", crc32fast::hash(torn)));
+        if disk::contents(&path)?.is_some_and(|there| there != *torn) {
             let why = "it stands where the log's torn end belongs. Rename it";
             return Err(FileError::Damaged { path, why });
         }
-        replace::replace_as(&path, replace::regular(&self.path)?.as_ref(), torn)?;
+        disk::replace_as(&path, disk::regular(&self.path)?.as_ref(), torn)?;
         tell!(warn, file = %path.display(), "a part of a record was moved from the log's end to a file");
         let file = self.open_to_write()?;
         let cut = file.set_len(at).and_then(|()| file.sync_all());
@@ -373,16 +370,16 @@ impl FencedLog {
 
     fn note_end(&self, file: &File, last: u64, end: u64) -> Result<(), FileError> {
         let now = file.metadata().map_err(FileError::io("read the metadata of", &self.path))?;
-        let known = KnownEnd { last, end, changed: replace::change_stamp(&now), lowered: 0 };
+        let known = KnownEnd { last, end, changed: disk::change_stamp(&now), lowered: 0 };
         self.end_file().update(known, &self.path)
     }
 
     fn open_to_write(&self) -> Result<File, FileError> {
-        let is_new = replace::regular(&self.path)?.is_none();
+        let is_new = disk::regular(&self.path)?.is_none();
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(&self.path);
         let file = file.map_err(FileError::io("open", &self.path))?;
         if is_new {
-            replace::sync_folder(&self.path)?;
+            disk::sync_folder(&self.path)?;
         }
         Ok(file)
     }

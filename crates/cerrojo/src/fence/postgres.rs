@@ -21,8 +21,10 @@
 //!
 //! A program that skips `admit` writes past this fence. A [`Trigger`] on the table prevents that.
 
-pub(super) mod error;
 pub(super) mod table;
 mod trigger;
 
-pub use self::{error::TableError, table::FenceTable, trigger::Trigger};
+pub use self::{
+    table::{FenceTable, TableError},
+    trigger::Trigger,
+};

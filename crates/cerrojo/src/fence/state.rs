@@ -22,13 +22,9 @@ use std::{
 
 use super::{
     Fence, FileError, PresentedToken,
-    binding::bound_after,
-    file_lock::{self, FileLock},
-    line::{MAGIC, is_line, line_of, values_of},
-    name_file::NameFile,
-    readers::Readers,
-    replace,
-    under::{Under, takes_a_grant},
+    check::{Under, bound_after, takes_a_grant},
+    disk::{self, FileLock},
+    format::{MAGIC, NameFile, Readers, is_line, line_of, values_of},
 };
 use crate::{LockName, StoreId};
 
@@ -172,7 +168,7 @@ impl StateFile {
     /// The fence of the [file](super::file) or [log](super::log) at `path`. Does no I/O.
     #[must_use]
     pub fn of(path: impl AsRef<Path>) -> Self {
-        Self::at(replace::beside(path.as_ref(), ".fence"))
+        Self::at(disk::beside(path.as_ref(), ".fence"))
     }
 
     /// Where the state is.
@@ -271,7 +267,7 @@ impl StateFile {
     /// May be dropped at any time.
     pub async fn lock_name(&self) -> Result<Option<LockName>, FileError> {
         let file = NameFile::of(&self.path);
-        file_lock::blocking(move || file.load()).await
+        disk::blocking(move || file.load()).await
     }
 
     /// The fence's state now. Takes no lock and changes nothing, so while others pass, [`State::written`] may be a reader's token.
@@ -285,7 +281,7 @@ impl StateFile {
     /// May be dropped at any time.
     pub async fn state(&self) -> Result<State, FileError> {
         let fence = self.clone();
-        file_lock::blocking(move || fence.load()).await
+        disk::blocking(move || fence.load()).await
     }
 
     async fn access(&self, access: Access) -> Result<State, FileError> {
@@ -299,7 +295,7 @@ impl StateFile {
     ) -> Result<T, FileError> {
         let file_lock = FileLock::take(self.lock_path(), self.wait).await?;
         let fence = self.clone();
-        file_lock::blocking(move || {
+        disk::blocking(move || {
             let done = work(&fence);
             drop(file_lock);
             done
@@ -318,7 +314,7 @@ impl StateFile {
 
     /// Refuses what [`pass`](Self::pass) would refuse, and changes nothing.
     pub(super) fn check(&self, access: &Access, seen: State) -> Result<Admission, FileError> {
-        replace::with_its_folder(&self.path)?;
+        disk::with_its_folder(&self.path)?;
         let (old, bound) = (self.read()?, NameFile::of(&self.path).load()?);
         let name = bound_after(bound.as_ref(), access.lock.as_ref(), access.token)?;
         let new = old.state().at_least(seen).admit(access, &self.path)?;
@@ -345,12 +341,12 @@ impl StateFile {
     }
 
     pub(super) fn lock_path(&self) -> PathBuf {
-        replace::beside(&self.path, ".lock")
+        disk::beside(&self.path, ".lock")
     }
 
     fn read(&self) -> Result<Stored, FileError> {
         let parse = |line: Vec<u8>| State::from_line(&line).ok_or_else(|| self.unreadable(&line));
-        let line = replace::contents(&self.path)?.map(parse).transpose()?.unwrap_or_default();
+        let line = disk::contents(&self.path)?.map(parse).transpose()?.unwrap_or_default();
         Ok(Stored { line, readers: Readers::load(&self.path)? })
     }
 
@@ -378,7 +374,7 @@ impl StateFile {
             Readers { store, written, before: old.line.highest, highest }.save(&self.path)?;
         }
         if is_replaced {
-            replace::replace(&self.path, new.to_line().as_bytes())?;
+            disk::replace(&self.path, new.to_line().as_bytes())?;
         }
         let is_removed = written == highest && old.readers.is_some();
         if is_removed {
@@ -386,7 +382,7 @@ impl StateFile {
         }
         // The last writer may have died before the state was durable.
         if is_removed || !is_replaced {
-            replace::sync_folder(&self.path)?;
+            disk::sync_folder(&self.path)?;
         }
         Ok(new)
     }

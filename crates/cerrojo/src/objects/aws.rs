@@ -1,20 +1,20 @@
 //! S3, with the settings and credentials that the AWS command line would find.
 
-mod role;
+use std::{collections::BTreeMap, fs, io, path::PathBuf, sync::Arc};
 
-use std::sync::Arc;
+use hyper::Method;
+use object_store::aws::{AmazonS3Builder, AwsCredential, Checksum};
+use serde_json::Value;
 
-use object_store::aws::{AmazonS3Builder, Checksum};
-
-use self::role::Role;
 use super::{
     address::{Address, checked_endpoint},
     cloud::{Cloud, Deleter, Signer, no_retries, unbuilt},
-    credentials::Cache,
-    issuer::Program,
-    profile::Profile,
+    credentials::{
+        Cache, Issued, Program, Source, for_a_header, form, time_until, token_in, unreadable,
+    },
+    error::Answer,
     transport::Transport,
-    variables::{Variables, ascii},
+    variables::{Variables, ascii, cleaned},
 };
 use crate::net::url::{Parsed, choose};
 
@@ -196,6 +196,183 @@ impl Keys {
     }
 }
 
+type Settings = BTreeMap<String, String>;
+
+/// Only the AWS command line can log in with a profile that has one of these.
+const LOGINS: &[&str] = &["role_arn", "sso_session", "sso_start_url", "login_session"];
+
+/// One profile of `~/.aws/config` and `~/.aws/credentials`.
+struct Profile {
+    name: String,
+    settings: Settings,
+}
+
+impl Profile {
+    /// A profile that is asked for by name must exist.
+    fn load(named: Option<String>, variables: &Variables) -> Parsed<Self> {
+        let named = named.or(variables.first(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"])?);
+        let name = named.clone().unwrap_or_else(|| "default".to_owned());
+        let config = read(variables.path("AWS_CONFIG_FILE", ".aws/config")?)?;
+        let credentials = read(variables.path("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials")?)?;
+        let sections = [
+            section(&config, &["profile", &name]),
+            section(&config, &[&name]).filter(|_| name == "default"),
+            section(&credentials, &[&name]),
+        ];
+        if named.is_some() && sections.iter().all(Option::is_none) {
+            return Err(format!(
+                "there is no profile {name:?} in the AWS config and credentials files"
+            ));
+        }
+        Ok(Self { name, settings: sections.into_iter().flatten().flatten().collect() })
+    }
+
+    fn get(&self, key: &str) -> Parsed<Option<String>> {
+        cleaned(key, self.settings.get(key).map_or("", String::as_str))
+    }
+
+    /// The command that prints the credentials of a role or a single sign-on.
+    fn export_command(&self) -> Option<Vec<String>> {
+        let words = ["aws", "configure", "export-credentials", "--profile", &self.name];
+        let needs_it = LOGINS.iter().any(|key| self.settings.contains_key(*key));
+        needs_it.then(|| words.map(str::to_owned).into())
+    }
+
+    fn credential_process(&self) -> Option<Vec<String>> {
+        let line = self.settings.get("credential_process")?;
+        Some(["sh", "-c", line].map(str::to_owned).into())
+    }
+}
+
+/// A service often runs with a home folder that is not its own. The AWS tools skip such files too.
+fn read(path: Option<PathBuf>) -> Parsed<String> {
+    use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+    let Some(path) = path else { return Ok(String::new()) };
+    match fs::read(&path) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if [NotFound, NotADirectory, PermissionDenied].contains(&error.kind()) => {
+            Ok(String::new())
+        }
+        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+    }
+}
+
+/// The settings under `[WORDS]`, without those that are nested below another setting.
+fn section(text: &str, words: &[&str]) -> Option<Settings> {
+    let (mut found, mut is_inside, mut parent_indent) = (None::<Settings>, false, None);
+    let wanted = words.join(" ");
+    for line in text.trim_start_matches('\u{feff}').lines() {
+        let (indent, line) = (line.len() - line.trim_start().len(), line.trim());
+        if let Some((title, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            let title =
+                title.replace(['"', '\''], "").split_whitespace().collect::<Vec<_>>().join(" ");
+            (is_inside, parent_indent) = (title == wanted, None);
+            found = found.or(is_inside.then(Settings::new));
+        } else if let (true, Some((key, value))) = (is_inside, line.split_once(['=', ':']))
+            && !line.starts_with(['#', ';'])
+            && parent_indent.is_none_or(|parent| indent <= parent)
+        {
+            parent_indent = value.trim().is_empty().then_some(indent);
+            found
+                .get_or_insert_default()
+                .insert(key.trim().to_lowercase(), value.trim().to_owned());
+        }
+    }
+    found
+}
+
+/// The sources of AWS credentials that expire.
+enum Role {
+    /// `credential_process`, or `aws` itself.
+    Program(Program),
+    /// A container's agent. The file comes before `token`.
+    Container {
+        url: String,
+        token_file: Option<String>,
+        token: Option<String>,
+    },
+    WebIdentity {
+        service: String,
+        token_file: String,
+        arn: String,
+        session: String,
+    },
+    /// Version 2 of the instance metadata service.
+    Machine {
+        service: String,
+    },
+}
+
+impl Source for Role {
+    type Credential = AwsCredential;
+
+    async fn issue(&self, by: &Transport) -> Answer<Issued<AwsCredential>> {
+        match self {
+            Self::Program(program) => program.run(in_json).await,
+            Self::Container { url, token_file, token } => {
+                let read = |file| token_in(file, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+                let in_file = token_file.as_deref().map(read).transpose()?;
+                let token = in_file.as_deref().or(token.as_deref());
+                in_json(&by.ask(Method::GET, url, token.map(|it| ("authorization", it))).await?)
+            }
+            Self::WebIdentity { service, token_file, arn, session } => {
+                let query = form(&[
+                    ("Action", "AssumeRoleWithWebIdentity"),
+                    ("DurationSeconds", "3600"),
+                    ("RoleArn", arn),
+                    ("RoleSessionName", session),
+                    ("Version", "2011-06-15"),
+                    ("WebIdentityToken", &token_in(token_file, "AWS_WEB_IDENTITY_TOKEN_FILE")?),
+                ]);
+                in_xml(&by.ask(Method::POST, &format!("{service}?{query}"), [NO_BODY]).await?)
+            }
+            Self::Machine { service } => of_machine(service, by).await,
+        }
+    }
+}
+
+const NO_BODY: (&str, &str) = ("content-length", "0");
+
+async fn of_machine(service: &str, by: &Transport) -> Answer<Issued<AwsCredential>> {
+    let text = |bytes: &[u8]| for_a_header(&String::from_utf8_lossy(bytes)).ok_or_else(unreadable);
+    let headers = [("x-aws-ec2-metadata-token-ttl-seconds", "600"), NO_BODY];
+    let session =
+        text(&by.ask(Method::PUT, &format!("{service}/latest/api/token"), headers).await?)?;
+    let get = async |name: &str| {
+        let url = format!("{service}/latest/meta-data/iam/security-credentials/{name}");
+        by.ask(Method::GET, &url, [("x-aws-ec2-metadata-token", &*session)]).await
+    };
+    in_json(&get(&text(&get("").await?)?).await?)
+}
+
+fn in_json(bytes: &[u8]) -> Answer<Issued<AwsCredential>> {
+    let json: Value = serde_json::from_slice(bytes).unwrap_or_default();
+    issued(|name| json.get(name)?.as_str()).ok_or_else(unreadable)
+}
+
+fn in_xml(bytes: &[u8]) -> Answer<Issued<AwsCredential>> {
+    let xml = String::from_utf8_lossy(bytes);
+    let whole = xml.split_once("</Credentials>").map_or("", |(whole, _)| whole);
+    let field = |name: &str| Some(whole.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    issued(field).ok_or_else(unreadable)
+}
+
+fn issued<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Option<Issued<AwsCredential>> {
+    let token = field("SessionToken").or(field("Token")).filter(|token| !token.trim().is_empty());
+    let credential = AwsCredential {
+        key_id: for_a_header(field("AccessKeyId")?)?,
+        secret_key: cleaned("", field("SecretAccessKey")?).ok()??,
+        token: match token {
+            Some(token) => Some(for_a_header(token)?),
+            None => None,
+        },
+    };
+    let end =
+        field("Expiration").and_then(|it| chrono::DateTime::parse_from_rfc3339(it.trim()).ok());
+    let lifetime = end.map(|end| time_until(end.timestamp().try_into().unwrap_or(0)));
+    Some(Issued { credential, lifetime })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -210,5 +387,15 @@ mod tests {
         ] {
             assert_eq!(amazons_url(bucket, region), url);
         }
+    }
+
+    #[test]
+    fn a_section_is_read_as_people_save_it() {
+        let text = "\u{feff}[profile a]\r\nregion = one\r\n# region = no\r\ns3 =\r\n  region = no\r\n\
+                    KEY=x=y\r\n[ profile  \"b\" ] # the second\r\n  region: two\r\n[empty]";
+        let of = |words: &[&str]| section(text, words).map(|found| format!("{found:?}"));
+        assert_eq!(of(&["profile", "a"]).unwrap(), r#"{"key": "x=y", "region": "one", "s3": ""}"#);
+        assert_eq!(of(&["profile", "b"]).unwrap(), r#"{"region": "two"}"#);
+        assert_eq!((of(&["empty"]).unwrap().as_str(), of(&["a"])), ("{}", None));
     }
 }

@@ -8,9 +8,8 @@ use object_store::azure::{AzureConfigKey as Key, AzureCredential, MicrosoftAzure
 use super::{
     address::{Address, checked_endpoint},
     cloud::{Cloud, Deleter, Signer, no_retries, unbuilt},
-    credentials::{Cache, Issued, Source},
+    credentials::{Cache, Issued, Program, Source, access_token, form, token_in},
     error::Answer,
-    issuer::{Program, access_token, form, token_in},
     transport::Transport,
     variables::Variables,
 };

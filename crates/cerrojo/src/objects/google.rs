@@ -8,9 +8,8 @@ use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
 use super::{
     address::{Address, checked_endpoint},
     cloud::{Cloud, Deleter, Signer, no_retries, unbuilt},
-    credentials::{Cache, Issued, Source},
+    credentials::{Cache, Issued, Source, access_token},
     error::Answer,
-    issuer::access_token,
     transport::Transport,
     variables::{Variables, ascii},
 };

@@ -5,8 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::{
-    error::{Answer, Cause, RequestError},
-    patience::Patience,
+    error::{Answer, Cause, Patience, RequestError},
     requests::Objects,
     values::{Condition, Version, WriteId},
 };

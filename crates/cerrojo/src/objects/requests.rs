@@ -1,30 +1,68 @@
-//! Read, write, delete and list, on any provider. Unless a method says otherwise, the caller sets the time limit.
+//! Opens a bucket of any provider, and reads, writes, deletes and lists its objects.
+//!
+//! Unless a method says otherwise, the caller sets the time limit.
+
+use std::sync::Arc;
 
 use futures_util::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
 use hyper::body::Bytes;
-use object_store::{GetOptions, ObjectMeta, ObjectStoreExt, PutMode, path::Path};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, path::Path};
 
 use super::{
+    address::{Address, Provider},
+    aws, azure,
     cloud::Cloud,
-    error::{Answer, Cause, RequestError},
-    folder,
-    patience::Patience,
+    error::{Answer, Cause, Patience, RequestError},
+    folder, google,
     transport::AnsweredAt,
     values::{Condition, Listed, Object, Version},
+    variables::Variables,
 };
-use crate::spi::CALL_LIMIT;
+use crate::{net::url::Parsed, spi::CALL_LIMIT};
 
 pub(crate) struct Objects {
     /// `None`: the files of this machine.
-    pub(super) cloud: Option<Cloud>,
+    cloud: Option<Cloud>,
     /// What stands before a key in a message: `s3://bucket`.
-    pub(super) shown: String,
+    shown: String,
 }
 
 impl Objects {
+    /// Opens the bucket at an address. This reads files with credentials, and sends no request.
+    ///
+    /// The caller has removed its own options, which `taken` lists. Any remaining option that the provider does not know is an error.
+    pub(crate) fn open(
+        address: &mut Address,
+        taken: &[&str],
+        variables: &Variables,
+    ) -> Parsed<Self> {
+        let known = [address.own_options(), taken].concat();
+        let own: Vec<_> =
+            known.iter().filter_map(|name| Some((*name, address.options.take(name)?))).collect();
+        // A misspelt option is reported before the credentials that are missing because of it.
+        address.options.nothing_left(&if known.is_empty() {
+            "none".to_owned()
+        } else {
+            known.join(", ")
+        })?;
+        own.into_iter().try_for_each(|(name, value)| address.options.insert(name, value))?;
+        let cloud = match address.provider {
+            Provider::S3 => Some(aws::open(address, variables)?),
+            Provider::Google => Some(google::open(address, variables)?),
+            Provider::Azure => Some(azure::open(address, variables)?),
+            Provider::Folder => None,
+        };
+        Ok(Self { cloud, shown: format!("{}://{}", address.scheme, address.bucket) })
+    }
+
+    pub(crate) fn of_client(client: Arc<dyn ObjectStore>) -> Self {
+        let shown = client.to_string();
+        Self { cloud: Some(Cloud { client, lists_in_order: false, deleter: None }), shown }
+    }
+
     /// A key as a message shows it.
     pub(crate) fn url_of(&self, key: &str) -> String {
         format!("{}/{key}", self.shown)

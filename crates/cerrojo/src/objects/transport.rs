@@ -37,8 +37,7 @@ use tokio::runtime::{self, Handle};
 
 use super::{
     error::{Answer, Cause, RequestError, chain},
-    refusal::{Refusal, Successes},
-    rotation::Rotation,
+    refusal::{Refusal, Rotation, Successes},
     variables::Variables,
 };
 use crate::{

@@ -6,9 +6,8 @@ use object_store::ObjectStore;
 
 use super::{
     backend::Bucket,
-    config::{Config, OPTIONS},
-    keys::Keys,
-    store::{Place, Store},
+    format::Keys,
+    store::{Config, OPTIONS, Place, Store},
 };
 use crate::{
     Error, ErrorKind, Result,
@@ -16,7 +15,7 @@ use crate::{
     objects::{
         address::{Address, checked_key},
         error::RequestError,
-        open,
+        requests::Objects,
         variables::Variables,
     },
 };
@@ -64,7 +63,7 @@ impl Bucket {
     /// The settings for the store below `prefix`, through a client of the crate `object_store` 0.14. Does no I/O.
     ///
     /// Turn the client's retries off: they are safe, but a release that is sent twice can be reported as lost. Through such a
-    /// client a prune deletes no object, and a refusal may cost two more requests, which read the store's clock.
+    /// client a prune deletes no object, and a refusal may cost two more requests::Objects, which read the store's clock.
     pub fn from_client(client: Arc<dyn ObjectStore>, prefix: &str) -> Builder {
         Builder::of(Source::Client(client, prefix.trim_end_matches('/').to_owned()))
     }
@@ -150,12 +149,12 @@ impl Builder {
                 let mut address = Address::parse(&url)?;
                 let config = Config::of(&mut address)?;
                 let variables = self.variables.unwrap_or_else(Variables::of_process);
-                let objects = open::by_address(&mut address, OPTIONS, &variables)?;
+                let objects = Objects::open(&mut address, OPTIONS, &variables)?;
                 Place { objects, keys: Keys::below(&address.path), config, kind: address.scheme }
             }
             Source::Client(client, prefix) => {
                 checked_key(&prefix).map_err(|why| format!("the prefix {why}"))?;
-                let (objects, keys) = (open::by_client(client), Keys::below(&prefix));
+                let (objects, keys) = (Objects::of_client(client), Keys::below(&prefix));
                 Place { objects, keys, config: Config::default(), kind: "bucket" }
             }
         };

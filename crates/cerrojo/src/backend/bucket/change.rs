@@ -14,17 +14,15 @@ use std::time::Duration;
 
 use super::{
     draft::{Decision, Draft},
-    record::{Holder, Record},
-    slot::{Known, Slot},
+    format::{Holder, Record},
+    slot::{Known, Sighting, Slot},
     store::{Lane, Store},
-    watch::Sighting,
 };
 use crate::{
     Error, OwnerId, Result,
     clock::{self, Instant},
     objects::{
-        error::{Answer, Cause, RequestError},
-        patience::Patience,
+        error::{Answer, Cause, Patience, RequestError},
         values::{Condition, WriteId},
     },
 };

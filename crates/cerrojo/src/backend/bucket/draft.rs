@@ -3,7 +3,7 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use super::{
-    record::{Holder, Record, Term},
+    format::{Holder, Record, Term},
     slot::Known,
 };
 use crate::{

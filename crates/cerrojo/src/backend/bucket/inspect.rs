@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 use super::{
     change::Call,
     draft::{Decision, Draft, Whose},
-    record::{FREE_BYTES, Record},
+    format::{FREE_BYTES, Record},
     store::Store,
 };
 use crate::{

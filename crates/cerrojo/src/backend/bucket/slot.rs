@@ -1,14 +1,24 @@
-//! What one client knows of each name.
+//! What one client knows of each name: the last version of its object, and when its leases end.
+//!
+//! A bucket ends nothing by itself. Each grant or renewal starts a *term*: the id of its write, and a TTL. A term has ended when this
+//! client has seen it for its whole TTL, on its own clock. The client watches terms and not versions, so one reader's renewals do not
+//! keep a dead reader alive.
+//!
+//! With that rule alone, a new process that does not wait would never get a dead holder's lock. So a client that has not read the
+//! object for a TTL also subtracts the term's `Last-Modified` from the answer's `Date`. These may come from two of the store's
+//! servers, so the client takes off a margin.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use tokio::sync::Notify;
 
-use super::{
-    record::Record,
-    watch::{Sighting, Watch},
+use super::format::{Holder, Record, Term};
+use crate::{
+    LockName,
+    clock::Instant,
+    objects::values::{Version, WriteId},
+    runtime::mutex::Mutex,
 };
-use crate::{LockName, clock::Instant, objects::values::Version, runtime::mutex::Mutex};
 
 /// The most names that are remembered beside those in use.
 const REMEMBERED_MAX: usize = 10_000;
@@ -94,9 +104,85 @@ impl Table {
     }
 }
 
+/// A watch lasts longer than the TTL by 1 % plus this time, in case our clock runs faster than the holder's.
+const ALLOWANCE: Duration = Duration::from_millis(100);
+
+/// One answer of the store that has shown a version.
+#[derive(Clone, Copy)]
+pub(super) struct Sighting {
+    /// Just before the request left. The version was the current one at some time after that.
+    pub(super) asked_at: Instant,
+    /// When the answer had arrived. All its terms have begun before that.
+    pub(super) answered_at: Instant,
+    /// The store's time by then, less the margin.
+    pub(super) trusted_time: Option<Duration>,
+}
+
+#[derive(Default)]
+pub(super) struct Watch {
+    ends: HashMap<(WriteId, u32), Instant>,
+    last_asked_at: Option<Instant>,
+}
+
+impl Watch {
+    /// Starts to watch the new terms of this version, and forgets those that it no longer has.
+    pub(super) fn see(&mut self, record: &Record, sighting: Sighting) {
+        let end = |term| {
+            self.ends
+                .get(&term_key(term))
+                .copied()
+                .unwrap_or_else(|| self.first_end(term, sighting))
+        };
+        self.ends = record.terms().map(|term| (term_key(term), end(term))).collect();
+        self.last_asked_at = Some(sighting.asked_at);
+    }
+
+    /// Whether the store's time would make a difference to [`Watch::see`].
+    pub(super) fn needs_time(&self, record: &Record, asked_at: Instant) -> bool {
+        record.terms().any(|term| {
+            !self.ends.contains_key(&term_key(term)) && self.is_newcomer(term, asked_at)
+        })
+    }
+
+    fn first_end(&self, term: &Term, sighting: Sighting) -> Instant {
+        let time = sighting.trusted_time.filter(|_| self.is_newcomer(term, sighting.asked_at));
+        // `Last-Modified` is rounded down to a second.
+        let end = term
+            .at
+            .map(|at| Duration::from_secs(at).saturating_add(Duration::from_secs(1) + term.ttl()));
+        let left = end
+            .zip(time)
+            .map_or(term.ttl(), |(end, time)| end.saturating_sub(time).min(term.ttl()));
+        sighting.answered_at + if left.is_zero() { left } else { left + left / 100 + ALLOWANCE }
+    }
+
+    /// A client that has looked lately knows that a new term is young, whatever the store's clock says.
+    fn is_newcomer(&self, term: &Term, asked_at: Instant) -> bool {
+        self.last_asked_at.is_none_or(|last| asked_at.since(last) >= term.ttl())
+    }
+
+    /// A term that was not seen yet has just begun.
+    pub(super) fn end_of_term(&self, term: &Term) -> Instant {
+        self.ends.get(&term_key(term)).copied().unwrap_or_else(|| Instant::now() + term.ttl())
+    }
+
+    pub(super) fn end_of(&self, holder: &Holder) -> Instant {
+        holder.terms().map(|term| self.end_of_term(term)).fold(Instant::from_nanos(0), Instant::max)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ends.is_empty()
+    }
+}
+
+fn term_key(term: &Term) -> (WriteId, u32) {
+    (term.write.clone(), term.ttl_ms)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Identity, OwnerId, Share, StoreId};
 
     #[test]
     fn names_that_nobody_uses_are_forgotten() {
@@ -104,5 +190,56 @@ mod tests {
         let kept = slots.of(&name);
         (0..5_000).for_each(|number| drop(slots.of(&number.to_string().parse().unwrap())));
         assert!(slots.0.lock().slots.len() <= 1_000 && Arc::ptr_eq(&kept, &slots.of(&name)));
+    }
+
+    /// Its term of 30 s was written in second 1,000 of the store's clock.
+    fn held() -> Record {
+        let holder = Holder {
+            owner: OwnerId::random(),
+            token: None,
+            share: Share::Exclusive,
+            closing: false,
+            term: Term { write: WriteId::random(), ttl_ms: 30_000, at: Some(1_000) },
+            longer: Vec::new(),
+            since: None,
+            who: (&Identity::default()).into(),
+        };
+        Record { holders: vec![holder], ..Record::new(StoreId::random()) }
+    }
+
+    /// Asks in this second, has the answer a second later, and says in which millisecond the lease ends.
+    fn end_ms(watch: &mut Watch, record: &Record, own_secs: u64, store_secs: Option<u64>) -> u64 {
+        let at = |secs| Instant::from_nanos(0) + Duration::from_secs(secs);
+        let trusted_time = store_secs.map(Duration::from_secs);
+        watch.see(
+            record,
+            Sighting { asked_at: at(own_secs), answered_at: at(own_secs + 1), trusted_time },
+        );
+        watch.end_of(&record.holders[0]).as_nanos() / 1_000_000
+    }
+
+    #[test]
+    fn a_watch_counts_from_the_first_answer_and_allows_for_drift() {
+        let (mut watch, record) = (Watch::default(), held());
+        assert_eq!(end_ms(&mut watch, &record, 0, None), 31_400);
+        assert_eq!(end_ms(&mut watch, &record, 20, Some(9_999)), 31_400);
+        assert_eq!(end_ms(&mut watch, &held(), 25, None), 56_400);
+    }
+
+    #[test]
+    fn a_newcomer_skips_what_the_stores_clock_shows_to_be_over() {
+        for (store_secs, expected) in
+            [(0, 31_400), (1_001, 31_400), (1_021, 11_200), (1_031, 1_000)]
+        {
+            assert_eq!(end_ms(&mut Watch::default(), &held(), 0, Some(store_secs)), expected);
+        }
+    }
+
+    #[test]
+    fn a_jump_of_the_stores_clock_does_not_mislead_a_waiter() {
+        let mut watch = Watch::default();
+        end_ms(&mut watch, &held(), 0, Some(1_000));
+        assert_eq!(end_ms(&mut watch, &held(), 5, Some(9_999)), 36_400);
+        assert_eq!(end_ms(&mut watch, &held(), 100, Some(9_999)), 101_000);
     }
 }

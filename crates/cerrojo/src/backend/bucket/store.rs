@@ -1,4 +1,4 @@
-//! One client's view of a store: its id, its clock, and the look at a lock.
+//! One client's view of a store: its options, its id, its clock, and how it reads a lock.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,23 +6,22 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use super::{
-    config::Config,
-    keys::Keys,
-    record::{self, FORMAT, Record},
-    slot::{Known, Slots},
-    watch::Sighting,
+    format::{self, FORMAT, Keys, Record},
+    slot::{Known, Sighting, Slots},
 };
 use crate::{
     StoreId,
     clock::Instant,
+    net::url::Parsed,
     objects::{
-        error::{Answer, Cause, RequestError},
-        patience::Patience,
+        address::Address,
+        error::{Answer, Cause, Patience, RequestError},
         probe,
         requests::Objects,
         values::{Condition, WriteId, as_text},
     },
     runtime::mutex::Mutex,
+    spi::CALL_LIMIT,
 };
 
 /// How many calls of each [`Lane`] run at once. Each needs one connection.
@@ -67,7 +66,7 @@ impl Place {
         let Some(object) = self.objects.get(&self.keys.store()).await? else { return Ok(None) };
         let in_marker =
             |error: RequestError| RequestError::new(error.cause, format!("`store`: {error}"));
-        Ok(Some((record::parse::<Marker>(&object.bytes).map_err(in_marker)?.id, object.now_secs)))
+        Ok(Some((format::parse::<Marker>(&object.bytes).map_err(in_marker)?.id, object.now_secs)))
     }
 
     /// Tries the server's conditions, and then creates the store unless it is there.
@@ -195,5 +194,63 @@ impl Store {
         let (secs, _) = self.place.read_clock().await?;
         *self.last_clock_reading.lock() = Some((Instant::now(), secs));
         Ok(secs)
+    }
+}
+
+pub(super) const OPTIONS: &[&str] = &["poll_ms", "clock_margin_ms", "call_limit_ms"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Config {
+    /// The longest pause of a waiter, before jitter. `None`: it depends on the holder's TTL.
+    pub(super) poll: Option<Duration>,
+    /// By how much the clocks of the store's servers may differ. `None`: they are not trusted at all.
+    pub(super) clock_margin: Option<Duration>,
+    pub(super) call_limit: Duration,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { poll: None, clock_margin: Some(Duration::from_secs(10)), call_limit: CALL_LIMIT }
+    }
+}
+
+impl Config {
+    /// Takes its options from the address.
+    pub(super) fn of(address: &mut Address) -> Parsed<Self> {
+        let mut config = Self::default();
+        // A look at a file costs nothing.
+        let poll = address.is_folder().then_some(Duration::from_millis(250));
+        let options = &mut address.options;
+        config.poll = options.number("poll_ms")?.map(Duration::from_millis).or(poll);
+        config.call_limit = options.call_limit(config.call_limit)?;
+        config.clock_margin = match options.take("clock_margin_ms").as_deref() {
+            None => config.clock_margin,
+            Some("off") => None,
+            Some(text) => {
+                let millis =
+                    text.parse().map_err(|_| "`clock_margin_ms` must be a number or `off`")?;
+                Some(Duration::from_millis(millis))
+            }
+        };
+        Ok(config)
+    }
+
+    pub(super) fn longest_pause(&self, holders_ttl: Duration) -> Duration {
+        self.poll.unwrap_or((holders_ttl / 6).min(Duration::from_secs(5)))
+    }
+
+    pub(super) fn checked(self) -> Parsed<Self> {
+        let (poll, day) = (self.longest_pause(Duration::MAX), Duration::from_secs(86_400));
+        if !(Duration::from_millis(5)..=Duration::from_secs(3_600)).contains(&poll) {
+            return Err(format!(
+                "the pause between polls must be from 5 ms to 1 hour, not {poll:?}"
+            ));
+        }
+        match self.clock_margin {
+            Some(margin) if margin > day => {
+                Err(format!("the clock margin must be at most a day, not {margin:?}"))
+            }
+            _ => Ok(self),
+        }
     }
 }

@@ -16,10 +16,7 @@ use crate::{
     Error, ErrorKind, LockName, Result,
     fence::{
         PresentedGrant,
-        postgres::{
-            error::{TableError, not_done, refused},
-            table::{FenceTable, apply},
-        },
+        postgres::table::{FenceTable, TableError, apply, not_done, refused},
     },
     runtime::{mutex::Mutex, process::spawn_confined},
 };

@@ -13,9 +13,8 @@ use std::{
 };
 
 use crate::fence::{
-    FileError,
-    line::{numbers_of, sealed, unsealed},
-    replace,
+    FileError, disk,
+    format::{numbers_of, sealed, unsealed},
 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,7 +22,7 @@ pub(super) struct KnownEnd {
     /// Where the last record begins.
     pub(super) last: u64,
     pub(super) end: u64,
-    /// The log's [stamp](replace::change_stamp) at that time.
+    /// The log's [stamp](disk::change_stamp) at that time.
     pub(super) changed: u64,
     /// While the whole records end here, the last token does not count: the fence was lowered.
     pub(super) lowered: u64,
@@ -34,7 +33,7 @@ pub(in crate::fence) struct EndFile(PathBuf);
 
 impl EndFile {
     pub(in crate::fence) fn of(state: &Path) -> Self {
-        Self(replace::beside(state, ".cerrojo-end"))
+        Self(disk::beside(state, ".cerrojo-end"))
     }
 
     pub(in crate::fence) fn exists(&self) -> bool {
@@ -43,13 +42,13 @@ impl EndFile {
 
     /// The caller syncs the folder.
     pub(in crate::fence) fn remove(&self) -> Result<(), FileError> {
-        replace::remove(&self.0)
+        disk::remove(&self.0)
     }
 
     /// Returns `None` also if this file cannot be read. The caller then reads the whole log.
     pub(super) fn load(&self) -> Result<Option<KnownEnd>, FileError> {
         let why = "remove the file. The next append reads the whole log, and writes it again";
-        match replace::parsed(&self.0, why, KnownEnd::from_line) {
+        match disk::parsed(&self.0, why, KnownEnd::from_line) {
             Err(FileError::Io { .. }) => Ok(None),
             loaded => loaded,
         }
@@ -57,15 +56,15 @@ impl EndFile {
 
     /// Replaces the file durably, with the mode and owner of `log`.
     pub(super) fn replace(&self, known: KnownEnd, log: &Path) -> Result<(), FileError> {
-        replace::replace_as(&self.0, replace::regular(log)?.as_ref(), known.to_line().as_bytes())
+        disk::replace_as(&self.0, disk::regular(log)?.as_ref(), known.to_line().as_bytes())
     }
 
     /// Overwrites the file without a sync. If it has another length, or a second hard link from a snapshot, it is replaced
     /// instead.
     pub(super) fn update(&self, known: KnownEnd, log: &Path) -> Result<(), FileError> {
         let line = known.to_line();
-        let is_in_place = replace::regular(&self.0)?
-            .is_some_and(|old| old.len() == line.len() as u64 && replace::has_one_name(&old));
+        let is_in_place = disk::regular(&self.0)?
+            .is_some_and(|old| old.len() == line.len() as u64 && disk::has_one_name(&old));
         if !is_in_place {
             return self.replace(known, log);
         }

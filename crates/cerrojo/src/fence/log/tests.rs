@@ -72,7 +72,7 @@ fn take_set_aside(folder: &Path) -> Vec<Vec<u8>> {
 }
 
 fn end_path(log: &FencedLog) -> PathBuf {
-    replace::beside(log.fence.path(), ".cerrojo-end")
+    disk::beside(log.fence.path(), ".cerrojo-end")
 }
 
 // Proves: fence

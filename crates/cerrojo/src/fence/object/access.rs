@@ -15,8 +15,7 @@ use crate::{
     LockName, clock,
     fence::PresentedGrant,
     objects::{
-        error::{Answer, Cause, RequestError},
-        patience::Patience,
+        error::{Answer, Cause, Patience, RequestError},
         probe,
         requests::Objects,
         values::{Condition, Version, WriteId},

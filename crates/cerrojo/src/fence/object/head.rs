@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::error::ObjectError;
 use crate::{
     LockName, StoreId,
-    fence::{Fence, PresentedGrant, binding::bound_after, line::OBJECT_MAGIC},
+    fence::{Fence, PresentedGrant, check::bound_after, format::OBJECT_MAGIC},
     objects::values::{WriteId, as_text},
 };
 

@@ -5,8 +5,8 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
-use super::{error::TableError, table::FenceTable};
-use crate::{Error, ErrorKind, LockName, Result, fence::under::Under};
+use super::table::{FenceTable, TableError};
+use crate::{Error, ErrorKind, LockName, Result, fence::check::Under};
 
 const FUNCTIONS: &str = include_str!("../sql/trigger.sql");
 const GRANT: &str = include_str!("../sql/trigger_grant.sql");

@@ -1,23 +1,33 @@
-//! One request's turn: wait for it, let the service answer, give it back.
+//! One request's turn: wait for it, let the service answer, and free it.
+//!
+//! Each turn has a random id. A request frees a turn by that id, so a late call cannot free the next request's turn.
 
-use std::{error::Error as StdError, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    error::Error as StdError,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use http::{Response, StatusCode};
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex as Queue, OwnedMutexGuard, oneshot};
 use tokio_util::task::TaskTracker;
 
 use super::{
     body::{Body, BoxError, Unread},
-    memory::Memory,
     problem::Problem,
-    queue::{Front, Queues},
     turns::{Entry, TurnId, Turns},
 };
 use crate::{
     Deadline, Error, ErrorKind, Instant, LockName, Result, clock,
     fence::{OtherLock, PresentedGrant},
-    runtime::backoff::{Backoff, Pauses},
+    runtime::{
+        backoff::{Backoff, Pauses},
+        mutex::Mutex,
+    },
 };
 
 /// The time limit of each call to the state.
@@ -279,4 +289,86 @@ async fn limited<T>(call: BoxFuture<'_, Result<T>>) -> Result<T> {
 pub(super) fn causes(error: &(dyn StdError + 'static)) -> String {
     let all = std::iter::successors(Some(error), |error| (*error).source());
     all.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// Queues one process's requests for each resource, so that only the first polls the state. Safety does not depend on this.
+///
+/// Empty queues are removed when the map is full.
+#[derive(Debug, Default)]
+struct Queues(Mutex<HashMap<String, Weak<Queue<()>>>>);
+
+/// The front of a queue, until it is dropped.
+type Front = OwnedMutexGuard<()>;
+
+impl Queues {
+    /// Waits behind all who came earlier. Cancel safe.
+    async fn front(&self, resource: &str) -> Front {
+        self.queue(resource).lock_owned().await
+    }
+
+    fn queue(&self, resource: &str) -> Arc<Queue<()>> {
+        let mut queues = self.0.lock();
+        if let Some(queue) = queues.get(resource).and_then(Weak::upgrade) {
+            return queue;
+        }
+        if queues.len() == queues.capacity() {
+            queues.retain(|_, queue| queue.strong_count() > 0);
+        }
+        let queue = Arc::default();
+        queues.insert(resource.to_owned(), Arc::downgrade(&queue));
+        queue
+    }
+}
+
+/// How many turns of each kind are remembered.
+const TURNS_MAX: usize = 1024;
+
+/// What one process remembers of turns. Forgetting a turn only keeps its resource closed for longer.
+#[derive(Debug, Default)]
+struct Memory {
+    /// Our own turns whose request is certainly not in the service. A late or lost call may still show them as taken.
+    ended: Mutex<VecDeque<TurnId>>,
+    /// Turns that stood in the way, each with an instant by which it had begun.
+    met: Mutex<VecDeque<(TurnId, Instant)>>,
+}
+
+impl Memory {
+    fn end(&self, turn: TurnId) {
+        remember(&mut self.ended.lock(), turn);
+    }
+
+    fn has_ended(&self, turn: &TurnId) -> bool {
+        self.ended.lock().contains(turn)
+    }
+
+    /// How old a turn is at least, given that it had begun by `begun`. It counts on our own clock, from the first call.
+    fn age(&self, turn: &TurnId, begun: Instant) -> Duration {
+        let mut met = self.met.lock();
+        let first = met.iter().find(|(known, _)| known == turn).map(|(_, first)| *first);
+        if first.is_none() {
+            remember(&mut met, (turn.clone(), begun));
+        }
+        Instant::now().since(first.unwrap_or(begun))
+    }
+}
+
+fn remember<T>(list: &mut VecDeque<T>, newest: T) {
+    list.truncate(TURNS_MAX - 1);
+    list.push_front(newest);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn empty_queues_are_forgotten_and_others_kept() {
+        let queues = Queues::default();
+        let _front = queues.front("kept").await;
+        for number in 0..10_000 {
+            drop(queues.front(&number.to_string()).await);
+        }
+        assert!(queues.0.lock().len() < 100);
+        assert!(queues.queue("kept").try_lock().is_err());
+    }
 }
