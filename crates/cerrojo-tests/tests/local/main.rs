@@ -8,7 +8,6 @@ mod kills;
 mod leases;
 mod list;
 mod lives;
-mod memory;
 mod power_loss;
 mod races;
 mod shares;
@@ -29,8 +28,8 @@ fn main() -> ExitCode {
         return child::role(&arguments[2..]);
     }
     let stores = Suite::new(&suite::LocalHarness, &[])
-        .other_store(memory::MemoryHarness)
-        .other_store(ErasedTwin(memory::MemoryHarness))
+        .other_store(suite::MemoryHarness)
+        .other_store(ErasedTwin(suite::MemoryHarness))
         .other_store(toy::harness());
     stores.run_with(|| {
         vec![

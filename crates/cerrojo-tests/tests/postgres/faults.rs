@@ -2,19 +2,12 @@
 //! reads lost, and all works again once the cause is gone. Servers that are broken on purpose are a test's own; the others share
 //! one, with a table for each.
 
-mod abandoned;
-pub(crate) mod child;
-mod clocks;
-mod hang;
+pub(crate) mod clocks;
 mod late;
 mod listening;
-mod looks;
 mod outage;
-mod overtaken;
-mod password;
 mod pooler;
 mod refused;
-mod room;
 mod site;
 mod standby;
 mod tables;
@@ -40,13 +33,9 @@ fn tests() -> Vec<Trial> {
         faults::overtaken::tests::<Site>(&shared),
         clocks::tests(&shared),
         unknown_outcome::tests(&shared),
-        hang::tests(&shared),
+        outage::tests(&shared),
         late::tests(&shared),
         listening::tests(&shared),
-        outage::tests(&shared),
-        overtaken::tests(&shared),
-        abandoned::tests(),
-        password::tests(&shared),
         refused::tests(&shared),
         standby::tests(),
         tables::tests(&shared),
@@ -54,7 +43,7 @@ fn tests() -> Vec<Trial> {
     ];
     let mut all: Vec<_> = groups.into_iter().flatten().collect();
     all.extend(ignored_if(need("pgbouncer").is_ignored(), pooler::tests(&shared)));
-    all.extend(ignored_if(Disk::unavailable().is_some(), room::tests()));
+    all.extend(ignored_if(Disk::unavailable().is_some(), outage::disk_tests()));
     all
 }
 

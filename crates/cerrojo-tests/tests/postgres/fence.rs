@@ -2,10 +2,7 @@
 //! for each test.
 
 mod admitting;
-mod crash;
-mod crowd;
 mod making;
-mod names;
 mod overlap;
 mod readers;
 mod site;
@@ -34,10 +31,10 @@ fn all(shared: &Shared) -> Vec<Trial> {
         readers::a_readers_guard_reads_and_does_not_write,
         readers::a_reader_is_refused_for_what_refuses_a_writer,
         readers::the_marks_of_readers_do_not_pile_up,
-        crowd::a_crowd_loses_no_update_in_a_table,
-        crash::a_killed_server_keeps_what_was_admitted,
-        names::hostile_resources_are_fenced_one_to_one,
-        names::what_cannot_name_a_resource_is_refused,
+        overlap::a_crowd_loses_no_update_in_a_table,
+        admitting::a_killed_server_keeps_what_was_admitted,
+        admitting::hostile_resources_are_fenced_one_to_one,
+        admitting::what_cannot_name_a_resource_is_refused,
         making::many_make_the_table_at_once,
         making::a_role_may_admit_and_nothing_else,
         making::a_table_whose_name_is_taken_is_refused_with_the_reason,

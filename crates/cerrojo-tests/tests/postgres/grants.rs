@@ -1,23 +1,16 @@
 //! PostgreSQL: who is granted a lock and by which token, with the row held in between, in crowds, over crashes, promotions and restores; and
 //! what making the tables does. One server is shared, with a table for each test; those that are broken are a test's own.
 
-mod busy;
+mod busy_rows;
 mod crash;
 mod crowds;
 mod expiry;
 mod failover;
-mod foreign;
-mod giving_up;
 mod init;
-mod limits;
-mod lives;
+mod races;
 mod released;
-mod rights;
-mod session;
-mod shares;
 mod site;
 mod tokens;
-mod waiters;
 
 use cerrojo_tests::{Group, named};
 use libtest_mimic::Trial;
@@ -26,35 +19,35 @@ use crate::server::Shared;
 
 fn all(shared: &Shared) -> Vec<Trial> {
     named![|name, proof| shared.test(name, proof);
-        waiters::who_queues_while_the_lock_is_released_is_made_the_owner,
-        waiters::who_queues_while_the_lock_is_broken_is_made_the_owner,
-        waiters::who_asks_while_the_lock_is_released_is_not_left_waiting,
-        waiters::who_asks_while_the_lock_is_broken_is_not_left_waiting,
-        waiters::a_release_is_asked_again_until_the_row_is_nobodys,
-        waiters::news_from_before_the_latest_request_are_not_taken_for_a_grant,
+        races::who_queues_while_the_lock_is_released_is_made_the_owner,
+        races::who_queues_while_the_lock_is_broken_is_made_the_owner,
+        races::who_asks_while_the_lock_is_released_is_not_left_waiting,
+        races::who_asks_while_the_lock_is_broken_is_not_left_waiting,
+        races::a_release_is_asked_again_until_the_row_is_nobodys,
+        races::news_from_before_the_latest_request_are_not_taken_for_a_grant,
         tokens::a_grant_whose_owner_was_granted_anew_is_lost_at_its_next_renewal,
         tokens::a_grant_that_met_a_new_row_has_the_greater_token,
         tokens::a_grant_that_met_a_taken_row_has_the_greater_token,
         tokens::a_grant_that_met_a_pruned_row_has_the_greater_token,
-        foreign::a_takeover_waits_for_a_guarded_transaction_and_delays_no_other_name,
-        foreign::a_grant_of_a_free_lock_waits_for_a_guarded_transaction_and_delays_no_other_name,
-        foreign::a_hand_over_waits_for_a_guarded_transaction_and_delays_no_other_name,
-        foreign::a_break_waits_for_a_guarded_transaction,
-        foreign::renewals_waiters_and_late_breaks_pass_a_guarded_transaction,
-        foreign::a_row_that_is_being_made_delays_no_other_name,
-        foreign::many_rows_that_are_being_made_delay_no_other_name,
-        foreign::a_busy_lock_is_asked_again_until_the_deadline_and_never_contended,
-        foreign::a_short_wait_is_as_patient_with_a_busy_lock_as_a_try,
-        foreign::a_lock_that_is_busy_to_the_end_costs_no_connection,
-        foreign::who_is_told_that_a_lock_is_busy_is_told_by_whose_transaction,
-        foreign::a_guarded_transaction_in_another_database_is_a_wrong_call,
-        giving_up::a_grant_of_a_new_row_that_is_not_committed_yet_is_taken_back,
-        giving_up::a_grant_of_a_free_row_that_is_not_committed_yet_is_taken_back,
-        giving_up::a_place_in_line_that_is_not_committed_yet_is_taken_back,
-        giving_up::an_uncommitted_place_behind_its_own_broken_lease_is_taken_back,
-        giving_up::a_release_of_what_never_was_leaves_nothing,
-        giving_up::a_wait_that_ends_in_vain_names_who_has_the_lock_by_then,
-        giving_up::a_break_takes_the_lease_that_it_names_and_no_other,
+        busy_rows::a_takeover_waits_for_a_guarded_transaction_and_delays_no_other_name,
+        busy_rows::a_grant_of_a_free_lock_waits_for_a_guarded_transaction_and_delays_no_other_name,
+        busy_rows::a_hand_over_waits_for_a_guarded_transaction_and_delays_no_other_name,
+        busy_rows::a_break_waits_for_a_guarded_transaction,
+        busy_rows::renewals_waiters_and_late_breaks_pass_a_guarded_transaction,
+        busy_rows::a_row_that_is_being_made_delays_no_other_name,
+        busy_rows::many_rows_that_are_being_made_delay_no_other_name,
+        busy_rows::a_busy_lock_is_asked_again_until_the_deadline_and_never_contended,
+        busy_rows::a_short_wait_is_as_patient_with_a_busy_lock_as_a_try,
+        busy_rows::a_lock_that_is_busy_to_the_end_costs_no_connection,
+        busy_rows::who_is_told_that_a_lock_is_busy_is_told_by_whose_transaction,
+        busy_rows::a_guarded_transaction_in_another_database_is_a_wrong_call,
+        races::a_grant_of_a_new_row_that_is_not_committed_yet_is_taken_back,
+        races::a_grant_of_a_free_row_that_is_not_committed_yet_is_taken_back,
+        races::a_place_in_line_that_is_not_committed_yet_is_taken_back,
+        races::an_uncommitted_place_behind_its_own_broken_lease_is_taken_back,
+        races::a_release_of_what_never_was_leaves_nothing,
+        races::a_wait_that_ends_in_vain_names_who_has_the_lock_by_then,
+        races::a_break_takes_the_lease_that_it_names_and_no_other,
         expiry::a_grant_that_had_to_wait_has_its_whole_ttl,
         expiry::a_lease_that_ended_long_before_the_first_request_after_a_restart_is_free,
         expiry::a_lease_that_ends_while_it_is_asked_for_is_not_granted_past_a_guard,
@@ -93,25 +86,25 @@ fn all(shared: &Shared) -> Vec<Trial> {
         released::an_init_gives_nothing_to_a_role_that_has_got_only_a_table,
         released::an_init_takes_a_table_of_a_third_role_only_if_the_owner_lacks_a_right,
         released::an_init_of_the_first_release_over_a_newer_one_interrupts_nobody,
-        shares::older_tables_refuse_shares_until_init_has_run,
-        shares::a_store_that_is_open_to_all_stays_so_over_an_upgrade,
-        shares::an_old_client_sees_readers_as_one_holder,
-        shares::readers_outlast_an_init_of_the_first_release,
-        shares::each_share_has_its_own_ttl_again_after_a_promotion,
-        shares::pruning_removes_the_shares_of_groups_that_are_over,
-        shares::a_late_break_spares_shares_that_were_renewed_or_granted_since,
-        rights::a_role_that_init_names_can_do_all_that_locks_can,
-        rights::a_role_that_init_names_can_touch_nothing_but_by_what_users_call,
-        rights::a_role_that_init_does_not_name_is_told_what_to_do,
-        lives::tokens_rise_over_restarts_restores_and_promotions_in_any_order,
-        limits::a_new_life_begins_at_the_timeline_times_2_to_the_44_plus_the_clock,
-        busy::a_released_store_grants_beyond_the_end_of_its_sequence_after_init,
-        busy::a_busy_store_repeats_no_token_after_restores_whichever_release_ran_init_last,
-        busy::a_backup_from_before_an_upgrade_repeats_no_token_after_init,
-        busy::an_upgrade_makes_tokens_leap_only_on_a_server_that_is_unused_since_its_start,
-        busy::a_store_from_another_cluster_repeats_no_token_after_a_restore,
-        limits::a_store_without_further_tokens_grants_nothing_and_says_so,
-        limits::a_timeline_that_no_token_has_room_for_is_refused,
+        released::older_tables_refuse_shares_until_init_has_run,
+        released::a_store_that_is_open_to_all_stays_so_over_an_upgrade,
+        released::an_old_client_sees_readers_as_one_holder,
+        released::readers_outlast_an_init_of_the_first_release,
+        released::each_share_has_its_own_ttl_again_after_a_promotion,
+        released::pruning_removes_the_shares_of_groups_that_are_over,
+        released::a_late_break_spares_shares_that_were_renewed_or_granted_since,
+        init::a_role_that_init_names_can_do_all_that_locks_can,
+        init::a_role_that_init_names_can_touch_nothing_but_by_what_users_call,
+        init::a_role_that_init_does_not_name_is_told_what_to_do,
+        tokens::tokens_rise_over_restarts_restores_and_promotions_in_any_order,
+        tokens::a_new_life_begins_at_the_timeline_times_2_to_the_44_plus_the_clock,
+        tokens::a_released_store_grants_beyond_the_end_of_its_sequence_after_init,
+        tokens::a_busy_store_repeats_no_token_after_restores_whichever_release_ran_init_last,
+        tokens::a_backup_from_before_an_upgrade_repeats_no_token_after_init,
+        tokens::an_upgrade_makes_tokens_leap_only_on_a_server_that_is_unused_since_its_start,
+        tokens::a_store_from_another_cluster_repeats_no_token_after_a_restore,
+        tokens::a_store_without_further_tokens_grants_nothing_and_says_so,
+        tokens::a_timeline_that_no_token_has_room_for_is_refused,
     ]
 }
 

@@ -24,7 +24,7 @@ fn main() -> ExitCode {
 fn play(role: &str, url: &str, more: &[&str]) -> cerrojo::Result<()> {
     match role {
         waiter_process::ROLE => queue::play(url),
-        "talk" => faults::child::play(role, url, more),
-        _ => guarded::child::play(role, url, more),
+        "talk" => faults::clocks::play(role, url, more),
+        _ => guarded::processes::play(role, url, more),
     }
 }

@@ -1,16 +1,20 @@
-//! Wall clocks that are wrong, or jump.
+//! Wall clocks of clients and servers that are wrong, or jump.
+//!
+//! A client with its own clock is this program, started again as `--child talk URL`. It reads commands from its standard input.
 
-use cerrojo::{ErrorKind, FencingToken, Instant, LeaseState, clock};
+use std::collections::HashMap;
+
+use cerrojo::{ErrorKind, FencedGuard, FencingToken, Instant, LeaseState, Result, Ttl, clock};
 use cerrojo_testbed::{ClockSkew, PostgresServer, Process};
 use cerrojo_tests::{
     LONG, Outcome,
-    child::{opened, opened_under},
-    goes_on, is_lost, kind, millis, test, ttl, works,
+    child::{opened, opened_under, say, talk},
+    goes_on, is_lost, kind, millis, runtime, test, ttl, works,
 };
 use libtest_mimic::Trial;
 
-use super::site::{Site, Waiter, waiter};
-use crate::server::Shared;
+use super::site::{Site, Waiter, connect, waiter};
+use crate::server::{Locks, Shared};
 
 pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
     vec![
@@ -124,4 +128,43 @@ async fn follows(waiting: Waiter, token: FencingToken) -> Outcome {
     let next = clock::within(LONG, waiting).await???;
     assert!(next.token() > token && next.state() != LeaseState::Lost);
     Ok(next.release().await?)
+}
+
+/// The roles of child processes.
+pub(crate) fn play(_: &str, url: &str, _: &[&str]) -> Result<()> {
+    let runtime = runtime();
+    let locks = runtime.block_on(connect(url))?;
+    say("open");
+    let mut held = HashMap::new();
+    talk(&runtime, async |words| obey(&locks, &mut held, words).await);
+    Ok(())
+}
+
+async fn obey(
+    locks: &Locks,
+    held: &mut HashMap<String, FencedGuard>,
+    words: &[&str],
+) -> Result<String> {
+    match *words {
+        ["acquire", name, ttl_ms, wait_ms] => {
+            let wait = millis(wait_ms.parse().unwrap());
+            let ttl = Ttl::millis(ttl_ms.parse().unwrap())?;
+            let guard = locks.acquire(name).ttl(ttl).wait(wait).await?;
+            let token = guard.token().get();
+            held.insert(name.to_owned(), guard);
+            Ok(token.to_string())
+        }
+        ["release", name] => {
+            held.remove(name).unwrap().release().await?;
+            Ok("released".to_owned())
+        }
+        ["state", name] => Ok(format!("{:?} {}", held[name].state(), held[name].renewals())),
+        ["wall"] => Ok(wall_seconds().to_string()),
+        _ => panic!("no command {words:?}"),
+    }
+}
+
+#[allow(clippy::disallowed_methods, reason = "shows what the wall clock of this process says")]
+fn wall_seconds() -> u64 {
+    std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()
 }

@@ -1,11 +1,16 @@
-//! Servers and networks that go away and come back.
+//! Servers that go away, hang or run out of disk space: every call ends in time, and the same client works again afterwards.
 
-use cerrojo::{AnyLocker, ErrorKind, Options, backend::postgres::Postgres};
-use cerrojo_tests::{LONG, Outcome, check_error, goes_on, kind, millis, test, ttl, until};
+use cerrojo::{AnyLocker, ErrorKind, LeaseState, Options, backend::postgres::Postgres};
+use cerrojo_testbed::{Direction, Disk, PostgresServer};
+use cerrojo_tests::{
+    LONG, Outcome, check_error,
+    faults::{self, FAULTS, LIMIT, together},
+    goes_on, kind, millis, test, ttl, until, works,
+};
 use libtest_mimic::Trial;
 
-use super::site::{Site, waiter};
-use crate::server::{OnServer, ROLE, Shared};
+use super::site::{Site, connect, waiter};
+use crate::server::{Locks, OnServer, ROLE, Shared};
 
 pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
     vec![
@@ -16,6 +21,9 @@ pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
         shared.test("connections_ended_by_the_server_are_made_anew", ended_by_server),
         test("who_connects_with_patience_waits_for_a_server_that_starts", starts),
         shared.test("who_connects_with_patience_waits_for_a_free_connection", full),
+        shared.test("a_server_a_little_faster_than_the_limit_serves_all", just_in_time),
+        // Proves: bounded-cost
+        shared.test("connections_stay_three_over_many_cycles_and_faults", constant_connections),
     ]
 }
 
@@ -95,4 +103,94 @@ pub(crate) fn connect_patiently(url: String) -> tokio::task::JoinHandle<Outcome>
             _ => Err("approximate".into()),
         }
     })
+}
+
+/// Two for requests and one to listen.
+const CONNECTIONS: u64 = 3;
+
+async fn locks_of(site: &Site) -> cerrojo::Result<Locks> {
+    connect(&site.url(&format!("call_limit_ms={}", LIMIT.as_millis()))).await
+}
+
+async fn just_in_time(site: Site) -> Outcome {
+    let locks = connect(&site.url("call_limit_ms=2000")).await?;
+    site.proxy.delay(Direction::ToClient, millis(300))?;
+    let guard = locks.acquire("a").ttl(ttl(9_000)).wait(LONG).await?;
+    assert_eq!(kind(locks.try_acquire("a").await), Some(ErrorKind::Contended));
+    goes_on(&guard).await?;
+    guard.release().await?;
+    site.proxy.heal()?;
+    assert!(site.proxy.counts()?.connections_open <= CONNECTIONS);
+    works(&locks, "a").await
+}
+
+const CYCLES: usize = 100;
+
+/// Sixteen tasks at a time, a fault at every tenth cycle, and one that stands in the queue all the time.
+async fn constant_connections(site: Site) -> Outcome {
+    let (locks, others) = (locks_of(&site).await?, site.direct().await?);
+    let held = others.acquire("held").ttl(ttl(60_000)).await?;
+    let waiting = waiter(locks.clone(), "held", 60_000);
+    site.until_waiting("held", 1).await?;
+    let mut faults = 0;
+    for cycle in 0..CYCLES {
+        if cycle % 10 == 0 {
+            break_briefly(&site, &locks, faults).await?;
+            faults += 1;
+        }
+        together(&locks, &cycle.to_string()).await;
+        site.proxy.await_counts(LONG, |counts| counts.connections_open <= CONNECTIONS)?;
+    }
+    works(&locks, "a").await?;
+    held.release().await?;
+    waiting.await??.release().await?;
+    drop(others);
+    until("three connections", async || Ok(site.connections().await? <= 3)).await?;
+    let counts = site.proxy.counts()?;
+    // One that hangs is given up, and so is one that was made while the next fault began.
+    assert!(counts.connections_seen <= 3 * CONNECTIONS * (faults + 1), "{counts:?}");
+    drop(locks);
+    site.proxy.await_counts(LONG, |counts| counts.connections_open == 0)?;
+    until("no connection", async || Ok(site.connections().await? == 0)).await
+}
+
+async fn break_briefly(site: &Site, locks: &Locks, round: u64) -> Outcome {
+    match round % (FAULTS + 1) {
+        FAULTS => Ok(site.cut_by_server().map(drop)?),
+        fault => faults::break_briefly(&site.proxy, locks, fault).await,
+    }
+}
+
+pub(crate) fn disk_tests() -> Vec<Trial> {
+    // Proves: safe-setup
+    vec![test("a_full_disk_is_told_while_what_is_held_goes_on", full_disk)]
+}
+
+/// More than a new cluster takes with its first log.
+const DISK_BYTES: u64 = 160 << 20;
+
+async fn full_disk() -> Outcome {
+    let disk = Disk::new(DISK_BYTES)?;
+    let site = Site::of(&PostgresServer::builder().fast().on_disk(&disk)).await?;
+    let locks = site.locks().await?;
+    let held = locks.acquire("held").ttl(ttl(9_000)).await?;
+    disk.fill()?;
+    let refused = until_refused(&locks).await?;
+    check_error(&refused, &[ErrorKind::Unavailable], &["53100", "the server's disk is full"])?;
+    goes_on(&held).await?;
+    assert_eq!(kind(locks.try_acquire("held").await), Some(ErrorKind::Contended));
+    disk.free()?;
+    works(&locks, "new").await?;
+    assert_eq!(held.state(), LeaseState::Held);
+    Ok(held.release().await?)
+}
+
+/// Each new name takes a row.
+async fn until_refused(locks: &Locks) -> Outcome<cerrojo::Error> {
+    for number in 0..2_000 {
+        if let Err(error) = locks.acquire(format!("n{number}").as_str()).wait(LONG / 30).await {
+            return Ok(error);
+        }
+    }
+    Err("never full".into())
 }

@@ -7,8 +7,7 @@ use libtest_mimic::Trial;
 
 use super::{
     listening::{WARNING, enters, on_a_thread, until_hearing, until_warned},
-    looks::Looks,
-    site::{Site, connect, waiter},
+    site::{Looks, Site, connect, waiter},
 };
 use crate::server::{Locks, ROLE, Shared};
 

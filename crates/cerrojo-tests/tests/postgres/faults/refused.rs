@@ -1,18 +1,23 @@
-//! Servers that do not let us in, and what is no server of ours: a clear error, in time, that never shows a password.
+//! Connections that are refused, and passwords that rotate. Each error is clear, comes in time, and shows no password.
 
-use std::{net::TcpListener, os::unix::fs::PermissionsExt, time::Duration};
+use std::{
+    net::TcpListener,
+    os::unix::fs::PermissionsExt,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
-use cerrojo::{AnyLocker, ErrorKind, Options, backend::postgres::Postgres, clock};
+use cerrojo::{AnyLocker, ErrorKind, Locker, Options, backend::postgres::Postgres, clock};
 use cerrojo_testbed::Port;
 use cerrojo_tests::{
     LONG, Outcome, check_error,
     faults::{SECRET, never_shown, serve},
-    is_lost, kind, test, ttl, until, works,
+    goes_on, is_lost, kind, test, ttl, until, works,
 };
 use libtest_mimic::Trial;
 
 use super::site::{Site, connect, until_told};
-use crate::server::{ROLE, Shared};
+use crate::server::{Locks, ROLE, Shared};
 
 pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
     vec![
@@ -28,6 +33,10 @@ pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
         test("what_says_nothing_is_given_up", silence),
         test("connection_attempts_that_always_overlap_are_given_up", overlapping),
         test("nobody_there_is_told", nobody),
+        // Proves: short-outage
+        shared.test("a_password_that_rotates_is_read_from_the_passfile_again", rotating_passfile),
+        // Proves: short-outage
+        shared.test("a_password_that_comes_from_a_function_is_asked_for_again", function),
     ]
 }
 
@@ -249,4 +258,59 @@ async fn nobody() -> Outcome {
     refused(&url, ErrorKind::Unavailable, &["no-such-host.invalid:5432"]).await?;
     let both = format!("postgres://u:{SECRET}@{address},{address}/app?sslmode=disable");
     refused(&both, ErrorKind::Unavailable, &["cannot connect"]).await
+}
+
+const ROTATED: &str = "the-next-one";
+
+/// Of a role of its own, without a password.
+fn url(site: &Site) -> Outcome<String> {
+    let (table, address) = (&site.table, site.server.address());
+    site.server.create_role(table, "")?;
+    let url = format!(
+        "postgres://{table}@{address}/app?sslmode=disable&table={table}&application_name={table}"
+    );
+    site.server.superuser_sql(&Postgres::builder(&url).grant_to(table).init_sql()?)?;
+    Ok(url)
+}
+
+/// The server has the new one first, and all connections are made anew.
+async fn rotates(site: &Site, locks: &Locks, tell: impl FnOnce() -> Outcome) -> Outcome {
+    let guard = locks.acquire("a").ttl(ttl(15_000)).wait(LONG).await?;
+    site.server.superuser_sql(&format!("ALTER ROLE {} PASSWORD '{ROTATED}'", site.table))?;
+    site.cut_by_server()?;
+    until_told(locks, ErrorKind::Unavailable, &["28P01"]).await?;
+    tell()?;
+    goes_on(&guard).await?;
+    guard.release().await?;
+    works(locks, "b").await
+}
+
+async fn rotating_passfile(site: Site) -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let path = folder.path().join("pass");
+    let write = |password: &str| -> Outcome {
+        std::fs::write(&path, format!("*:*:*:*:{password}\n"))?;
+        Ok(std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600))?)
+    };
+    write(site.server.password())?;
+    let locks = connect(&format!("{}&passfile={}", url(&site)?, path.display())).await?;
+    rotates(&site, &locks, || write(ROTATED)).await
+}
+
+async fn function(site: Site) -> Outcome {
+    let source = Arc::new(Mutex::new(Err("the vault is sealed")));
+    let asked = Arc::clone(&source);
+    let builder = Postgres::builder(&url(&site)?)
+        .password_from(move || (*asked.lock().unwrap()).map(str::to_owned));
+    let error = builder.clone().connect().await.unwrap_err();
+    check_error(&error, &[ErrorKind::Unavailable], &["the vault is sealed"])?;
+    let known: &'static str = site.server.password().to_owned().leak();
+    *source.lock().unwrap() = Ok(known);
+    assert!(!format!("{builder:?}").contains(known));
+    let locks = Locker::new(builder.connect().await?);
+    rotates(&site, &locks, || {
+        *source.lock().unwrap() = Ok(ROTATED);
+        Ok(())
+    })
+    .await
 }

@@ -1,9 +1,9 @@
-//! The environment of one test.
+//! The environment of one fault test: a table of its own, a proxy before the server, and a connection to observe the table.
 
 use std::{io, sync::Arc, time::Duration};
 
 use cerrojo::{
-    Error, ErrorKind, FencedGuard, Instant, Locker, Result, backend::postgres::Postgres,
+    Error, ErrorKind, FencedGuard, Instant, Locker, Result, backend::postgres::Postgres, clock,
 };
 use cerrojo_testbed::{PgBouncer, PgBouncerBuilder, PostgresBuilder, PostgresServer, Proxy};
 use cerrojo_tests::{
@@ -13,15 +13,16 @@ use cerrojo_tests::{
     waiter::NAME,
 };
 use libtest_mimic::Trial;
+use tokio::sync::Mutex;
+use tokio_postgres::{Client, SimpleQueryMessage};
 
-use super::looks::Looks;
-use crate::server::{Locks, OnServer, ROLE, Shared, fresh_name, make_tables, start};
+use crate::server::{Locks, OnServer, ROLE, Shared, client, fresh_name, make_tables, start};
 
 /// A table of its own, behind a proxy.
 pub(crate) struct Site {
     pub(crate) server: Arc<PostgresServer>,
     pub(crate) proxy: Proxy,
-    looks: Looks,
+    observer: Observer,
     /// Also what its clients call themselves.
     pub(crate) table: String,
 }
@@ -35,8 +36,8 @@ impl OnServer for Site {
 
     async fn on(server: Arc<PostgresServer>) -> Outcome<Self> {
         let proxy = Proxy::start(server.port())?;
-        let looks = Looks::new(server.url("postgres", "app"));
-        let site = Self { server, proxy, looks, table: fresh_name() };
+        let observer = Observer::new(server.url("postgres", "app"));
+        let site = Self { server, proxy, observer, table: fresh_name() };
         site.make_tables()?;
         Ok(site)
     }
@@ -98,7 +99,7 @@ impl Site {
 
     /// One number out of the database.
     pub(crate) async fn number(&self, query: &str) -> Outcome<i64> {
-        Ok(self.looks.ask(query).await?.parse()?)
+        Ok(self.observer.ask(query).await?.parse()?)
     }
 
     /// What stands in the row of a name; none without a row.
@@ -245,4 +246,39 @@ pub(crate) async fn until_told(locks: &Locks, told: ErrorKind, words: &[&str]) -
 
 fn is_final(error: &Error) -> bool {
     !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate)
+}
+
+/// A server that is stopped answers nobody.
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// Reads the database over one connection: a `psql` for each query would keep a small machine busy.
+struct Observer {
+    url: String,
+    client: Mutex<Option<Client>>,
+}
+
+impl Observer {
+    pub(crate) fn new(url: String) -> Self {
+        Self { url, client: Mutex::default() }
+    }
+
+    /// The one value that a query answers; by a new connection after one that failed.
+    pub(crate) async fn ask(&self, query: &str) -> Outcome<String> {
+        let mut kept = self.client.lock().await;
+        let client = match kept.take() {
+            Some(kept) => kept,
+            None => clock::within(LIMIT, client(&self.url)).await??,
+        };
+        let answer = value(&clock::within(LIMIT, client.simple_query(query)).await??)?;
+        *kept = Some(client);
+        Ok(answer)
+    }
+}
+
+fn value(messages: &[SimpleQueryMessage]) -> Outcome<String> {
+    let value = messages.iter().find_map(|message| match message {
+        SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+        _ => None,
+    });
+    value.ok_or_else(|| "no value".into())
 }

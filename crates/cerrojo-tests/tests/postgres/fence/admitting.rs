@@ -1,9 +1,10 @@
-//! The tokens that a fence admits.
+//! The tokens and resource names that a fence admits, and what it remembers after a crash.
 
 use cerrojo::{Locker, backend::memory::Memory, fence::postgres::TableError, spi::Break};
 use cerrojo_tests::{LONG, Outcome};
 
 use super::site::{RESOURCE, Site, stale, stores, token};
+use crate::server::OnServer;
 
 // Proves: fence
 pub(crate) async fn a_smaller_token_is_refused_with_both_numbers_in_the_table(
@@ -119,4 +120,77 @@ pub(crate) async fn locks_of_any_store_are_fenced(site: Site) -> Outcome {
     let refused = site.fence.admit(&transaction, old.store_id(), RESOURCE, old.token()).await;
     assert!(matches!(refused, Err(TableError::Stale(_))), "{refused:?}");
     Ok(())
+}
+
+pub(crate) async fn hostile_resources_are_fenced_one_to_one(site: Site) -> Outcome {
+    let long = "ä".repeat(512);
+    let names = [
+        "a",
+        "A",
+        " a",
+        "a ",
+        "a\n",
+        "á",
+        "a\u{301}",
+        "'",
+        "''",
+        "\"",
+        "\\",
+        "\\'",
+        "$1",
+        "%",
+        "_",
+        "NULL",
+        "$$",
+        "'); DROP TABLE account; --",
+        "\u{202e}",
+        "🔒",
+        "\u{1}",
+        long.as_str(),
+    ];
+    let mut client = site.client().await?;
+    let [store, _] = stores();
+    for (at, name) in names.iter().enumerate() {
+        let transaction = client.transaction().await?;
+        site.fence.admit(&transaction, store, name, token(10 + u64::try_from(at)?)).await?;
+        transaction.commit().await?;
+    }
+    for (at, name) in names.iter().enumerate() {
+        let number = 10 + u64::try_from(at)?;
+        let transaction = client.transaction().await?;
+        let refused = site.fence.admit(&transaction, store, name, token(number - 1)).await;
+        let fits = |both: &cerrojo::fence::Stale| both.highest == number;
+        assert!(
+            matches!(&refused, Err(TableError::Stale(both)) if fits(both)),
+            "{name:?}: {refused:?}"
+        );
+    }
+    Ok(())
+}
+
+pub(crate) async fn what_cannot_name_a_resource_is_refused(site: Site) -> Outcome {
+    let long = "a".repeat(1_025);
+    let mut client = site.client().await?;
+    for name in ["", "a\0b", long.as_str()] {
+        let transaction = client.transaction().await?;
+        let refused = site.fence.admit(&transaction, stores()[0], name, token(1)).await;
+        assert!(matches!(refused, Err(TableError::Failed { .. })), "{name:?}: {refused:?}");
+    }
+    Ok(())
+}
+
+// Proves: fence
+pub(crate) async fn a_killed_server_keeps_what_was_admitted(_: Site) -> Outcome {
+    let site = Site::alone().await?;
+    let mut client = site.client().await?;
+    site.pass(&mut client, 34).await?;
+    let transaction = client.transaction().await?;
+    site.admit(&transaction, 36).await?;
+    site.server.kill()?;
+    drop(transaction);
+    site.server.restart()?;
+    let mut client = site.client().await?;
+    assert!(matches!(site.pass(&mut client, 33).await, Err(TableError::Stale(_))));
+    // What had not been committed raised nothing.
+    Ok(site.pass(&mut client, 35).await?)
 }

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio_postgres::{Client, NoTls};
 use tokio_util::sync::CancellationToken;
 
-use super::{session::Session, site::Site};
+use super::site::{Session, Site};
 use crate::server::{Locks, until_statistics_are_new};
 
 /// How many stores contend for one name, each with connections of its own.

@@ -4,10 +4,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use cerrojo_tests::{Outcome, until};
 
-use super::{
-    session::{Ask, Session, acquire, break_now, key_share, release, renew},
-    site::Site,
-};
+use super::site::{Ask, Session, Site, acquire, break_now, key_share, release, renew};
 use crate::server::OnServer;
 
 const TTL_MS: i64 = 60_000;

@@ -1,4 +1,4 @@
-//! A commit without an answer: the holder does it again, and what was under way is done once.
+//! Transactions of one grant run one at a time. So a holder can safely repeat a transaction whose commit got no answer.
 
 use cerrojo::{ErrorKind, FencedGuard, backend::postgres::Postgres, clock};
 use cerrojo_testbed::Proxy;

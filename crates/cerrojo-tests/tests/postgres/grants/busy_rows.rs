@@ -7,10 +7,7 @@ use cerrojo_testbed::{Direction, Proxy};
 use cerrojo_tests::{LONG, Outcome, soon, until};
 use tokio::task::JoinHandle;
 
-use super::{
-    session::{Ask, Session, acquire, break_now, key_share, prune, release, renew},
-    site::Site,
-};
+use super::site::{Ask, Session, Site, acquire, break_now, key_share, prune, release, renew};
 use crate::server::{Locks, OnServer, ROLE, client, connect, fast, start};
 
 const FIRST: Ask = Ask { name: "a", owner: 1, ttl_ms: 60_000, waits: false };
