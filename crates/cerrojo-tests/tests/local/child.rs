@@ -287,8 +287,8 @@ async fn race(place: &Path, tries: usize) -> Result<()> {
     // Everybody starts at once.
     io::stdin().lines().next();
     let mut entered = 0_usize;
-    for turn in 0..tries {
-        let wait = if turn % 8 == 0 { LONG * 4 } else { Duration::ZERO };
+    for round in 0..tries {
+        let wait = if round % 8 == 0 { LONG * 4 } else { Duration::ZERO };
         match locks.acquire("room").wait(wait).await {
             Ok(guard) => {
                 enter(place, guard.token().get());

@@ -42,7 +42,10 @@ pub(crate) fn tests() -> Vec<Trial> {
             ("the_end_of_a_holder_frees_its_lock_on_an_old_kernel", old_kernel),
             ("a_deleted_folder_grants_nothing_any_more", deleted_folder),
             // Proves: time-limits
-            ("a_turn_that_is_never_passed_on_ends_calls_and_leases_but_nothing_else", stuck_turn),
+            (
+                "a_write_lock_that_is_never_released_ends_calls_and_leases_but_nothing_else",
+                stuck_write_lock,
+            ),
             ("all_files_are_private_whatever_the_umask", private_files),
             // Proves: loss-on-time
             ("jumps_of_the_wall_clock_change_nothing", wall_clock_jumps),
@@ -82,7 +85,7 @@ impl Used {
     }
 }
 
-/// In a process of its own, so that nothing of it is open here.
+/// Uses the store in a child process, so that this process has none of its files open.
 fn use_and_close(folder: &Path) -> Result<u64, Failed> {
     let mut child = open_talker(folder);
     let mut last = 0;
@@ -266,7 +269,7 @@ fn folder_of_a_group() -> Outcome {
     works(&empty, 0)
 }
 
-/// What has the old one open works on no more. It would write where others do not look.
+/// A process that has the deleted `-shm` file open must stop working: it would write where others do not read.
 fn deleted_index() -> Outcome {
     let used = Used::new()?;
     let mut first = open_talker(&used.folder());
@@ -285,7 +288,7 @@ fn deleted_index() -> Outcome {
     Ok(())
 }
 
-/// They go by age, and systemd-tmpfiles by a lock on the folder, too.
+/// Cleaners remove files by age. systemd-tmpfiles also respects a lock on the folder.
 fn cleaners() -> Outcome {
     let used = Used::new()?;
     let month_ago = clock_of_files() - Duration::from_secs(30 * 86_400);
@@ -358,22 +361,22 @@ fn deleted_folder() -> Outcome {
     })
 }
 
-/// A process that is stopped while it has the turn, as seen by all others.
-fn stuck_turn() -> Outcome {
+/// What the other processes see when one is stopped while it holds the write lock.
+fn stuck_write_lock() -> Outcome {
     let used = Used::new()?;
-    let turn = File::options().append(true).open(used.folder().join("turn"))?;
+    let write_lock = File::options().append(true).open(used.folder().join("turn"))?;
     runtime().block_on(async {
         let locks = Locker::new(Local::connect(used.folder()).await?);
         let short = locks.acquire("short").ttl(ttl(1_500)).await?;
         let long = locks.acquire("long").ttl(ttl(60_000)).await?;
-        rustix::fs::flock(&turn, FlockOperation::LockExclusive)?;
+        rustix::fs::flock(&write_lock, FlockOperation::LockExclusive)?;
         let call = async { clock::within(LONG, locks.try_acquire("new").into_future()).await };
         let (lost, refused) = tokio::join!(lost_on_time(&short), call);
         lost?;
         let kinds = [ErrorKind::Unavailable, ErrorKind::Indeterminate];
         check_error(&refused?.unwrap_err(), &used.folder(), &kinds, &["write lock"])?;
         assert_eq!(long.state(), LeaseState::Held);
-        rustix::fs::flock(&turn, FlockOperation::Unlock)?;
+        rustix::fs::flock(&write_lock, FlockOperation::Unlock)?;
         // The refused one was given back, the lost one has ended.
         for name in ["new", "short"] {
             let guard = locks.acquire(name).wait(LONG).await?;
@@ -398,7 +401,7 @@ fn private_files() -> Outcome {
         assert!(kind.is_socket() || mode & 0o7777 == wanted, "{path:?} has {mode:o}");
         seen += usize::from(kind.is_file());
     }
-    assert!(seen >= 3, "only {seen} files: database, its log and the turn were expected");
+    assert!(seen >= 3, "only {seen} files: database, its log and the lock file were expected");
     Ok(())
 }
 
@@ -447,7 +450,7 @@ fn stopped_holder() -> Outcome {
 /// Few bytes, so that filling it is quick; more than a store needs.
 const DISK_BYTES: u64 = 2 << 20;
 
-/// With every little room that is not enough, up to that which is.
+/// Tries growing amounts of free space, until the store can be created.
 fn full_at_creation() -> Outcome {
     let mut refusals = 0;
     for room in (0..128).step_by(4) {

@@ -32,22 +32,25 @@ pub(crate) fn tests() -> Vec<Trial> {
         // Proves: detached-lease
         ("a_detached_lease_outlives_the_process_that_acquired_it", detached_stands),
         // Proves: detached-lease
-        ("who_took_a_lease_up_is_whose_end_frees_it", taken_up_follows_its_keeper),
+        ("who_took_a_lease_up_is_whose_end_frees_it", taken_up_follows_its_holder),
         ("a_short_renewal_takes_nothing_from_a_longer_one", longer_promise_stands),
-        ("a_keeper_that_wakes_after_its_loss_frees_nothing_that_was_renewed", late_keeper),
+        ("a_holder_that_wakes_after_its_loss_frees_nothing_that_was_renewed", late_holder),
         // Proves: detached-lease
         (
-            "a_keeper_that_has_seen_a_longer_promise_frees_nothing_after_its_loss",
-            late_knowing_keeper,
+            "a_holder_that_has_seen_a_longer_promise_frees_nothing_after_its_loss",
+            late_knowing_holder,
         ),
         // Proves: detached-lease
         ("what_ended_with_its_process_is_not_renewed", renewal_after_the_end),
         ("a_release_by_the_owner_id_ends_a_lease_that_is_being_renewed", release_by_owner),
         ("renewals_and_releases_overtake_a_crowd_of_requests", overtaking),
         // Proves: unknown-outcome
-        ("what_was_given_up_behind_the_turn_is_never_done", given_up),
+        ("what_was_given_up_behind_the_write_lock_is_never_done", given_up),
         // Proves: unknown-outcome
-        ("a_process_that_wakes_after_its_time_limit_does_nothing_late", stopped_behind_the_turn),
+        (
+            "a_process_that_wakes_after_its_time_limit_does_nothing_late",
+            stopped_behind_the_write_lock,
+        ),
     ])
 }
 
@@ -97,7 +100,7 @@ fn detached_stands() -> Outcome {
     })
 }
 
-fn taken_up_follows_its_keeper() -> Outcome {
+fn taken_up_follows_its_holder() -> Outcome {
     let site = Site::new()?;
     let (mut first, mut second) = (open_talker(&site.store()), open_talker(&site.store()));
     let held = token_in(&first.ask("acquire job 60000 0", LONG)?);
@@ -111,7 +114,7 @@ fn taken_up_follows_its_keeper() -> Outcome {
     assert!(refused.starts_with("error contended"), "{refused}");
     next.say("acquire job 60000 20000")?;
     second.kill()?;
-    assert!(token_in(&next.line(LONG)?) > held, "the end of its keeper frees it at once");
+    assert!(token_in(&next.line(LONG)?) > held, "the end of its holder frees it at once");
     Ok(())
 }
 
@@ -132,18 +135,18 @@ fn longer_promise_stands() -> Outcome {
     })
 }
 
-fn late_keeper() -> Outcome {
+fn late_holder() -> Outcome {
     let site = Site::new()?;
-    let mut keeper = open_talker(&site.store());
-    keeper.ask("acquire job 3000 0", LONG)?;
-    let owner: OwnerId = keeper.ask("owner job", LONG)?.parse()?;
-    keeper.freeze()?;
+    let mut holder = open_talker(&site.store());
+    holder.ask("acquire job 3000 0", LONG)?;
+    let owner: OwnerId = holder.ask("owner job", LONG)?.parse()?;
+    holder.freeze()?;
     runtime().block_on(async {
         let (locks, store) = (site.locks().await?, Local::connect(site.store()).await?);
         locks.renew(&job(), owner, ttl(600_000)).await?;
         clock::sleep(Duration::from_millis(3_100)).await;
-        keeper.thaw()?;
-        let released = keeper.ask("release job", LONG)?;
+        holder.thaw()?;
+        let released = holder.ask("release job", LONG)?;
         assert!(released.starts_with("error lost"), "{released}");
         assert!(ends_in(&store).await?.is_some(), "freed under whoever renewed it");
         locks.release(&job(), owner).await?;
@@ -152,21 +155,21 @@ fn late_keeper() -> Outcome {
     })
 }
 
-/// As [`late_keeper`], but its own renewals go on for a while after the longer one.
-fn late_knowing_keeper() -> Outcome {
+/// As [`late_holder`], but its own renewals go on for a while after the longer one.
+fn late_knowing_holder() -> Outcome {
     let site = Site::new()?;
-    let mut keeper = open_talker(&site.store());
-    keeper.ask("acquire job 3000 0", LONG)?;
-    let owner: OwnerId = keeper.ask("owner job", LONG)?.parse()?;
+    let mut holder = open_talker(&site.store());
+    holder.ask("acquire job 3000 0", LONG)?;
+    let owner: OwnerId = holder.ask("owner job", LONG)?.parse()?;
     runtime().block_on(async {
         let (locks, store) = (site.locks().await?, Local::connect(site.store()).await?);
         locks.renew(&job(), owner, ttl(600_000)).await?;
-        let before: u64 = keeper.ask("renewals job", LONG)?.parse()?;
-        keeper.ask(&format!("renewals job {}", before + 2), LONG)?;
-        keeper.freeze()?;
+        let before: u64 = holder.ask("renewals job", LONG)?.parse()?;
+        holder.ask(&format!("renewals job {}", before + 2), LONG)?;
+        holder.freeze()?;
         clock::sleep(Duration::from_millis(3_100)).await;
-        keeper.thaw()?;
-        let released = keeper.ask("release job", LONG)?;
+        holder.thaw()?;
+        let released = holder.ask("release job", LONG)?;
         assert!(released.starts_with("error lost"), "{released}");
         assert!(ends_in(&store).await?.is_some(), "freed under whoever renewed it");
         Ok(locks.release(&job(), owner).await?)
@@ -206,19 +209,19 @@ fn release_by_owner() -> Outcome {
     })
 }
 
-/// The turn of all writers, which nobody else gets while this lives.
-fn take_turn(site: &Site) -> Result<File, Failed> {
-    let turn = File::options().append(true).open(site.store().join("turn"))?;
-    turn.lock()?;
-    Ok(turn)
+/// Holds the store's write lock until the file is dropped.
+fn take_write_lock(site: &Site) -> Result<File, Failed> {
+    let write_lock = File::options().append(true).open(site.store().join("turn"))?;
+    write_lock.lock()?;
+    Ok(write_lock)
 }
 
-/// Sends a request while nobody gets the turn, and gives it up.
+/// Sends a request while the write lock is held, and abandons it.
 async fn give_up(site: &Site, request: impl Future) -> Outcome {
-    let turn = take_turn(site)?;
+    let write_lock = take_write_lock(site)?;
     let answer = clock::within(Duration::from_millis(100), request).await;
-    assert!(answer.is_err(), "answered without a turn");
-    turn.unlock()?;
+    assert!(answer.is_err(), "answered without the write lock");
+    write_lock.unlock()?;
     Ok(())
 }
 
@@ -229,7 +232,7 @@ async fn grant(store: &Local, request: &Request) -> Result<LocalLease, Failed> {
     }
 }
 
-/// All are sent while nobody gets the turn. The crowd's last request shows what has happened before it.
+/// All requests are sent while the write lock is held. The crowd's last request shows what has happened before it.
 fn overtaking() -> Outcome {
     let site = Site::new()?;
     runtime().block_on(async {
@@ -242,13 +245,13 @@ fn overtaking() -> Outcome {
         let crowd: Vec<_> = names.map(|name| request(&name)).collect::<Result<_, _>>()?;
         // Unlike `join_all`, this sends each request in turn.
         let mut crowd: Vec<_> = crowd.iter().map(|it| Box::pin(grant(&store, it))).collect();
-        let turn = take_turn(&site)?;
+        let write_lock = take_write_lock(&site)?;
         assert!(crowd.iter_mut().all(|it| unconstrained(it).now_or_never().is_none()));
         let (renewal, release, unlocked) = tokio::join!(
             biased;
             store.renew(renewed.name(), renewed.owner(), renewed.ttl()),
             lease.release(),
-            async { turn.unlock() },
+            async { write_lock.unlock() },
         );
         let (renewal, (), ()) = (renewal?, release?, unlocked?);
         let last = try_join_all(crowd).await?.pop().ok_or("no crowd")?;
@@ -289,25 +292,25 @@ fn given_up() -> Outcome {
 }
 
 /// The kernel lists who waits for a lock with an arrow, and with its process id.
-fn waits_for_a_turn(process: &Process) -> Result<bool, Failed> {
+fn waits_for_the_write_lock(process: &Process) -> Result<bool, Failed> {
     let (locks, id) = (fs::read_to_string("/proc/locks")?, process.id().to_string());
     Ok(locks.lines().any(|line| line.contains("-> ") && line.split(' ').any(|word| word == id)))
 }
 
 /// Its time limit passes while it stands still: neither its caller nor its thread may go on where they stopped.
-fn stopped_behind_the_turn() -> Outcome {
+fn stopped_behind_the_write_lock() -> Outcome {
     let site = Site::new()?;
     let mut late = open_talker(&site.store());
     runtime().block_on(async {
         let locks = site.locks().await?;
         let guard = locks.acquire(job()).ttl(ttl(60_000)).await?;
-        let turn = take_turn(&site)?;
+        let write_lock = take_write_lock(&site)?;
         late.say("break job")?;
-        while !waits_for_a_turn(&late)? {
+        while !waits_for_the_write_lock(&late)? {
             clock::sleep(Duration::from_millis(10)).await;
         }
         late.freeze()?;
-        turn.unlock()?;
+        write_lock.unlock()?;
         clock::sleep(Duration::from_secs(5)).await;
         late.thaw()?;
         let said = late.line(LONG)?;

@@ -73,7 +73,7 @@ fn containers() -> Outcome {
     Ok(())
 }
 
-/// In a process of its own, so that nothing of it is open here.
+/// Uses the store in a child process, so that this process has none of its files open.
 fn use_and_close(folder: &Path, tokens: &mut Rising) -> Outcome {
     let mut child = open_talker(folder);
     for name in ["a", "b", "c"] {
@@ -140,7 +140,7 @@ fn suspended() -> Outcome {
         holder.ask(&format!("renewals job {}", renewals + 2), LONG)?;
         assert_eq!(holder.ask("state job", LONG)?, "Held", "after {hours} hours");
     }
-    // One that stands still alone loses its lock all the same.
+    // A process that is stopped while the machine runs still loses its lock.
     holder.freeze()?;
     let next = token_in(&other.ask("acquire job 6000 25000", LONG)?);
     assert!(next > held, "{next:?} after {held:?}");
@@ -148,7 +148,7 @@ fn suspended() -> Outcome {
     holder.thaw()?;
     assert_eq!(holder.ask("state job", LONG)?, "Lost");
     assert_eq!(other.ask("release job", LONG)?, "released");
-    // It waits: the lost guard keeps its turn in the locker until the keeper has run.
+    // This waits, because the lost guard stays first in the locker's queue until the keeper has run.
     let answer = holder.ask("acquire job 6000 25000", LONG)?;
     assert!(token_in(&answer) > held, "{answer}");
     Ok(())

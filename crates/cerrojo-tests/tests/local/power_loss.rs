@@ -86,8 +86,8 @@ fn losses() -> Result<(), Failed> {
 ///
 /// It is no part of what the shim sees, so it must not move anything from the log into the database.
 fn spend_reserved_tokens(store: &Path) -> Result<(), Failed> {
-    let turn = File::options().append(true).open(store.join("turn"))?;
-    rustix::fs::flock(&turn, FlockOperation::LockExclusive)?;
+    let write_lock = File::options().append(true).open(store.join("turn"))?;
+    rustix::fs::flock(&write_lock, FlockOperation::LockExclusive)?;
     let database = rusqlite::Connection::open(store.join("locks.db"))?;
     database.execute_batch("PRAGMA wal_autocheckpoint = 0; PRAGMA synchronous = OFF")?;
     database.execute("UPDATE store SET next_token = reserved_to - 20", ())?;

@@ -1,4 +1,4 @@
-//! Many processes, one room: nobody meets anybody. Linux only.
+//! Many processes race for one lock, and no two hold it at once. Linux only.
 
 use std::{fs, time::Duration};
 

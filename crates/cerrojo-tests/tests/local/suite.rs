@@ -67,11 +67,11 @@ impl Instance for LocalInstance {
         Some(self.folder().to_str()?.to_owned())
     }
 
-    /// Takes the writers' turn, and gives it to nobody.
+    /// Holds the store's write lock, which blocks all its calls.
     fn sever(&self) -> Option<Severed> {
-        let turn = File::options().write(true).open(self.folder().join("turn")).ok()?;
-        turn.lock().ok()?;
-        Some(Severed::new(turn))
+        let write_lock = File::options().write(true).open(self.folder().join("turn")).ok()?;
+        write_lock.lock().ok()?;
+        Some(Severed::new(write_lock))
     }
 }
 

@@ -1,4 +1,4 @@
-//! A waiter of the local store gets its turn, whatever becomes of the socket for its wake-ups.
+//! A waiter of the local store gets the lock, whatever becomes of the socket for its wake-ups.
 
 use std::{
     fs::{self, File},
@@ -21,7 +21,7 @@ use crate::child::open_talker;
 pub(crate) fn tests() -> Vec<Trial> {
     vec![
         test("a_process_whose_socket_was_deleted_while_it_was_idle_is_woken_again", deleted),
-        test("a_waiter_whose_wake_ups_are_all_lost_gets_its_turn", all_lost),
+        test("a_waiter_whose_wake_ups_are_all_lost_gets_the_lock", all_lost),
         test("a_waiter_stays_in_the_queue_while_its_process_gets_other_messages", never_quiet),
         test("a_stopped_waiter_is_passed_while_the_next_process_gets_other_messages", stopped),
     ]
@@ -60,7 +60,7 @@ impl Site {
 
     async fn hand_over(self, waiting: JoinHandle<Result<FencedGuard>>) -> Outcome {
         self.guard.release().await?;
-        until("the waiter's turn", async || Ok(waiting.is_finished())).await?;
+        until("the waiter's grant", async || Ok(waiting.is_finished())).await?;
         Ok(waiting.await??.release().await?)
     }
 }
@@ -88,7 +88,7 @@ async fn deleted() -> Outcome {
     site.hand_over(waiting).await
 }
 
-/// That happens when unread messages to stopped processes fill the sender's buffer. Here another socket takes them.
+/// Wake-ups are lost when unread messages to stopped processes fill the sender's buffer. Here another socket takes them.
 async fn all_lost() -> Outcome {
     let site = Site::start().await?;
     let waiting = site.wait();
@@ -131,12 +131,12 @@ async fn stopped() -> Outcome {
     let socket = site.sockets()?.into_iter().find(|socket| !of_first.contains(socket));
     let socket = socket.ok_or("the second waiter has no socket")?;
     // It must not be stopped inside a transaction, where it would block all others.
-    let turn = File::open(store_in(site.place.path()).join("turn"))?;
-    turn.lock()?;
+    let write_lock = File::open(store_in(site.place.path()).join("turn"))?;
+    write_lock.lock()?;
     first.freeze()?;
-    turn.unlock()?;
+    write_lock.unlock()?;
     site.guard.release().await?;
-    until("the second waiter's turn", async || {
+    until("the second waiter's grant", async || {
         disturb(&socket)?;
         Ok(waiting.is_finished())
     })

@@ -43,7 +43,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         busy_rows::a_guarded_transaction_in_another_database_is_a_wrong_call,
         races::a_grant_of_a_new_row_that_is_not_committed_yet_is_taken_back,
         races::a_grant_of_a_free_row_that_is_not_committed_yet_is_taken_back,
-        races::a_place_in_line_that_is_not_committed_yet_is_taken_back,
+        races::a_place_in_the_queue_that_is_not_committed_yet_is_taken_back,
         races::an_uncommitted_place_behind_its_own_broken_lease_is_taken_back,
         races::a_release_of_what_never_was_leaves_nothing,
         races::a_wait_that_ends_in_vain_names_who_has_the_lock_by_then,

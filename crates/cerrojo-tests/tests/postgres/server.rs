@@ -23,10 +23,10 @@ pub(crate) trait OnServer: Sized {
         fast()
     }
 
-    /// Makes it there.
+    /// Creates the test's site on this server.
     async fn on(server: Arc<PostgresServer>) -> Outcome<Self>;
 
-    /// The same on a server of its own.
+    /// Creates the test's site on a server of its own.
     async fn alone() -> Outcome<Self> {
         Self::on(Arc::new(start(&Self::builder())?)).await
     }

@@ -26,7 +26,7 @@ pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
         test("a_servers_clock_that_jumps_back_keeps_holders_and_nobody_is_stuck", back),
         test(
             "a_servers_clock_that_jumps_back_keeps_nobody_out_for_longer_than_the_ttl",
-            back_without_a_line,
+            back_without_waiters,
         ),
     ]
 }
@@ -48,7 +48,7 @@ async fn apart(site: Site) -> Outcome {
     Ok(())
 }
 
-/// One holds past its TTL while the other waits, and gives it over.
+/// One client holds the lock past its TTL while the other waits, and then releases it.
 async fn hand_over(site: &Site, from: &mut Process, to: &mut Process) -> Outcome {
     let first: u64 = from.ask("acquire a 3000 20000", LONG)?.parse()?;
     assert!(to.ask("acquire a 3000 0", LONG)?.starts_with("error contended"));
@@ -110,8 +110,8 @@ async fn back() -> Outcome {
     works(&locks, "left").await
 }
 
-/// Also where nobody stands in the queue.
-async fn back_without_a_line() -> Outcome {
+/// A clock that jumps back keeps nobody out for long, even if the lock has no waiters.
+async fn back_without_waiters() -> Outcome {
     let site = server().await?;
     let locks = site.direct().await?;
     locks.acquire("left").ttl(ttl(2_000)).await?.detach().await?;

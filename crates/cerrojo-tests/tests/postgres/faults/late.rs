@@ -35,14 +35,14 @@ pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
         test("a_request_that_a_stopped_server_did_not_read_in_time_does_nothing", unread_request),
         test(
             "a_holder_whose_server_was_stopped_past_its_ttl_is_followed_by_the_waiter",
-            stopped_in_line,
+            stopped_with_a_waiter,
         ),
         // Proves: unknown-outcome
         shared.test("a_late_release_of_a_hand_over_leaves_what_was_renewed_since", handed_over),
         shared.test("a_release_that_comes_late_leaves_the_next_holder_alone", release_repeated),
         shared.test("an_acquire_that_comes_late_takes_nothing", acquire),
         shared.test("a_prune_that_comes_late_removes_no_grant", prune),
-        shared.test("who_has_lost_by_its_own_clock_frees_nothing_that_was_renewed", lost_keeper),
+        shared.test("who_has_lost_by_its_own_clock_frees_nothing_that_was_renewed", lost_holder),
     ]
 }
 
@@ -52,7 +52,7 @@ async fn patient(site: &Site) -> cerrojo::Result<Locks> {
     warm(connect(&site.url("call_limit_ms=20000")).await?).await
 }
 
-/// Makes its connections.
+/// Makes the locker open its connections.
 async fn warm(locks: Locks) -> cerrojo::Result<Locks> {
     locks.acquire("other").wait(LONG).await?.release().await?;
     Ok(locks)
@@ -103,7 +103,7 @@ async fn lost_release(site: Site) -> Outcome {
     works(&locks, "a").await
 }
 
-/// It is the waiter's for no longer than 2 s unless it asks; nobody tells it to.
+/// The notification is lost, so the waiter must find its provisional grant of 2 s by asking.
 async fn lost_word(site: Site) -> Outcome {
     let (locks, others) = (patient(&site).await?, site.direct().await?);
     let holder = others.acquire("a").ttl(ttl(60_000)).await?;
@@ -156,7 +156,7 @@ async fn unread_request() -> Outcome {
 }
 
 /// The holder's time runs out while the server is stopped.
-async fn stopped_in_line() -> Outcome {
+async fn stopped_with_a_waiter() -> Outcome {
     let site = Site::alone().await?;
     let url = site.url("call_limit_ms=10000");
     let (locks, waits) = (connect(&url).await?, connect(&url).await?);
@@ -238,8 +238,8 @@ async fn prune(site: Site) -> Outcome {
     Ok(next.release().await?)
 }
 
-/// Its process stood still, or its way to the server did.
-async fn lost_keeper(site: Site) -> Outcome {
+/// The holder's process was paused, or its network was.
+async fn lost_holder(site: Site) -> Outcome {
     let two = Two::meet(site).await?;
     let Two { site, slow: locks, others } = &two;
     let guard = locks.acquire("a").ttl(ttl(3_000)).await?;

@@ -94,8 +94,8 @@ async fn rate(site: &Site, waiters: i64, options: &str) -> Outcome<f64> {
         held.push(locks.acquire(name.as_str()).ttl(ttl(60_000)).await?);
         waiting.push(waiter(polling.clone(), &name, 60_000));
     }
-    let line = format!("SELECT count(*) FROM cerrojo.{}_waiter", site.table);
-    until("all in line", async || Ok(site.number(&line).await? == waiters)).await?;
+    let count = format!("SELECT count(*) FROM cerrojo.{}_waiter", site.table);
+    until("all in the queue", async || Ok(site.number(&count).await? == waiters)).await?;
     let (before, start) = (asks(site).await?, cerrojo::Instant::now());
     clock::sleep(COUNTED).await;
     // The server counts with a delay of a second at most.

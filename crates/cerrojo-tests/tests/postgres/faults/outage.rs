@@ -36,7 +36,7 @@ async fn killed_briefly() -> Outcome {
     site.server.kill()?;
     site.server.restart()?;
     assert_eq!(kind(locks.acquire("a").wait(millis(2_000)).await), Some(ErrorKind::Contended));
-    // By a connection that nobody has found dead yet it is unknown at first, and asked again.
+    // The first request may use a dead connection. Its outcome is then unknown, and it is retried.
     drop(guard.release().await);
     Ok(waiting.await??.release().await?)
 }
@@ -70,7 +70,7 @@ async fn ended_by_server(site: Site) -> Outcome {
     until("six connections at most", async || Ok(site.connections().await? <= 6)).await
 }
 
-/// As a job does that is started together with its server.
+/// Connects like a job that is started together with its server.
 async fn starts() -> Outcome {
     let site = Site::alone().await?;
     let url = site.url_of(ROLE, &site.server.address(), "");
@@ -105,7 +105,7 @@ pub(crate) fn connect_patiently(url: String) -> tokio::task::JoinHandle<Outcome>
     })
 }
 
-/// Two for requests and one to listen.
+/// Two connections for requests, and one for notifications.
 const CONNECTIONS: u64 = 3;
 
 async fn locks_of(site: &Site) -> cerrojo::Result<Locks> {

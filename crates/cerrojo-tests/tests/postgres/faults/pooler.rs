@@ -72,7 +72,7 @@ async fn polling(site: Site) -> Outcome {
     Ok(())
 }
 
-/// Whether it is told shows in what it says in the queue.
+/// A waiter's row in the queue shows whether it gets notifications.
 async fn told(site: &Site, locks: &Locks, waits: &Locks) -> Outcome {
     let holder = locks.acquire("b").ttl(ttl(60_000)).await?;
     let waiting = waiter(waits.clone(), "b", 3_000);
@@ -119,7 +119,7 @@ async fn pool_of_one(site: Site) -> Outcome {
     Ok(())
 }
 
-/// What a session has that others would meet: by the one connection that all share.
+/// Finds session state that other clients would inherit. All clients share the pool's one connection.
 const LEFT: &str = "SELECT format('%s prepared, %s cursors, %s advisory locks, %s channels, %s temporary, set: %s',
     (SELECT count(*) FROM pg_prepared_statements),
     (SELECT count(*) FROM pg_cursors WHERE name <> ''),
@@ -145,7 +145,7 @@ async fn nothing_stays(site: Site) -> Outcome {
     waiting.await??.release().await?;
     let wanted = "0 prepared, 0 cursors, 0 advisory locks, 0 channels, 0 temporary, set: ";
     let url = pool.bouncer.url(ROLE, "app");
-    // Until it knows that it does not hear.
+    // Waits until the client has found out that no notifications arrive.
     let stranger = Looks::new(url);
     let left = LEFT.replace("{POOLERS}", POOLERS);
     until(wanted, async || Ok(stranger.ask(&left).await? == wanted)).await?;

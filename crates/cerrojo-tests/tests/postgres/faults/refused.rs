@@ -40,7 +40,7 @@ pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
     ]
 }
 
-/// Connecting and being greeted, or the reason why not.
+/// The time within which a connection attempt must succeed or fail.
 const IN_TIME: Duration = Duration::from_secs(12);
 /// Connecting fails in time with such an error.
 pub(crate) async fn refused(url: &str, kind: ErrorKind, words: &[&str]) -> Outcome {
@@ -127,7 +127,7 @@ async fn passfile(site: Site) -> Outcome {
     works(&connect(&url).await?, "a").await
 }
 
-/// What one of them holds the others find held.
+/// A lock that is taken through one form of the URL is seen as held through the others.
 async fn socket(site: Site) -> Outcome {
     let (port, password) = (site.server.port(), site.server.password());
     let (place, table) = (site.server.socket_dir().display(), &site.table);
@@ -262,7 +262,7 @@ async fn nobody() -> Outcome {
 
 const ROTATED: &str = "the-next-one";
 
-/// Of a role of its own, without a password.
+/// The URL for the test's own role, without a password.
 fn url(site: &Site) -> Outcome<String> {
     let (table, address) = (&site.table, site.server.address());
     site.server.create_role(table, "")?;
@@ -273,7 +273,7 @@ fn url(site: &Site) -> Outcome<String> {
     Ok(url)
 }
 
-/// The server has the new one first, and all connections are made anew.
+/// The server gets the new password before the client does, and all connections are opened anew.
 async fn rotates(site: &Site, locks: &Locks, tell: impl FnOnce() -> Outcome) -> Outcome {
     let guard = locks.acquire("a").ttl(ttl(15_000)).wait(LONG).await?;
     site.server.superuser_sql(&format!("ALTER ROLE {} PASSWORD '{ROTATED}'", site.table))?;

@@ -23,7 +23,7 @@ pub(crate) struct Site {
     pub(crate) server: Arc<PostgresServer>,
     pub(crate) proxy: Proxy,
     observer: Observer,
-    /// Also what its clients call themselves.
+    /// The table's name, which is also the `application_name` of the test's clients.
     pub(crate) table: String,
 }
 
@@ -44,12 +44,12 @@ impl OnServer for Site {
 }
 
 impl Site {
-    /// On a server of its own that is like this.
+    /// A site on a server of its own, with these settings.
     pub(crate) async fn of(builder: &PostgresBuilder) -> Outcome<Self> {
         Self::on(Arc::new(start(builder)?)).await
     }
 
-    /// By an administrator's hand.
+    /// Creates the tables with `psql`, as an administrator would.
     pub(crate) fn make_tables(&self) -> Outcome {
         make_tables(&self.server, &self.table, ROLE)
     }
@@ -70,7 +70,7 @@ impl Site {
         Ok(())
     }
 
-    /// By whom, where to, and with what.
+    /// The store's URL with this role, address and options.
     pub(crate) fn url_of(&self, role: &str, address: &str, options: &str) -> String {
         let (password, table) = (self.server.password(), &self.table);
         format!(
@@ -125,8 +125,8 @@ impl Site {
 
     pub(crate) async fn waiting(&self, name: &str) -> Outcome<i64> {
         let table = &self.table;
-        let line = format!("SELECT count(*) FROM cerrojo.{table}_waiter WHERE name = '{name}'");
-        self.number(&line).await
+        let count = format!("SELECT count(*) FROM cerrojo.{table}_waiter WHERE name = '{name}'");
+        self.number(&count).await
     }
 
     pub(crate) async fn until_waiting(&self, name: &str, number: i64) -> Outcome {
@@ -220,8 +220,7 @@ pub(crate) async fn connect(url: &str) -> Result<Locks> {
     crate::server::connect(url).await.map(Locker::new)
 }
 
-/// One that stands in the queue in a task of its own, with connections of its own: those of one locker wait in a queue
-/// before the store's.
+/// Starts a waiter in its own task, with its own locker: the waiters of one locker would queue inside it, not in the store.
 pub(crate) fn waiter(locks: Locks, name: &str, ttl_ms: u64) -> Waiter {
     let name = name.to_owned();
     tokio::spawn(async move { locks.acquire(name.as_str()).ttl(ttl(ttl_ms)).wait(2 * LONG).await })
@@ -229,7 +228,7 @@ pub(crate) fn waiter(locks: Locks, name: &str, ttl_ms: u64) -> Waiter {
 
 pub(crate) type Waiter = tokio::task::JoinHandle<Result<FencedGuard>>;
 
-/// Asks until it is told that: a busy machine may need longer than the limit at first.
+/// Repeats a call until it fails with the expected error. On a busy machine the first calls may time out.
 pub(crate) async fn until_told(locks: &Locks, told: ErrorKind, words: &[&str]) -> Outcome {
     let end = Instant::now() + LONG;
     loop {

@@ -55,7 +55,7 @@ const CONNECTIONS: i64 = 5;
 /// Much longer than a call.
 const AWAY: Duration = Duration::from_secs(12);
 
-/// What is given up there ends: it would wait for the standby, and others for it.
+/// An abandoned request is cancelled at the server. Otherwise it would wait for the standby, and block other requests.
 async fn away() -> Outcome {
     let site = Arc::new(Site::alone().await?);
     let locks = site.direct().await?;

@@ -47,7 +47,7 @@ async fn dropped(site: Site) -> Outcome {
     Ok(())
 }
 
-/// Nobody may take the tokens of the new one for greater than those of the old one.
+/// The tokens of recreated tables must not be compared with those of the old tables.
 async fn another_store(site: Site) -> Outcome {
     let locks = site.locks().await?;
     let guard = locks.acquire("a").ttl(ttl(60_000)).await?;
@@ -72,7 +72,7 @@ async fn another_store(site: Site) -> Outcome {
     until_told(&locks, ErrorKind::Corrupt, &words).await
 }
 
-/// No request has met the gap, and the connections are still there.
+/// The client sent nothing while the tables were missing, and still has its connections.
 async fn unasked(site: Site) -> Outcome {
     let locks = site.locks().await?;
     by_both(&site, &locks).await?;

@@ -213,7 +213,7 @@ async fn direct() -> Outcome {
     let version: u32 = site.server.superuser_sql("SHOW server_version_num")?.parse()?;
     match version >= 170_000 {
         true => lets_in(&site, "localhost", &options).await,
-        // It takes that for no PostgreSQL client.
+        // The server does not recognise direct TLS as a PostgreSQL client.
         false => {
             let kinds = [ErrorKind::Invalid, ErrorKind::Unavailable];
             let error = connect(&url(&site, "localhost", &options)).await.unwrap_err();

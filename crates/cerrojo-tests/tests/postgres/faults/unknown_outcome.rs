@@ -28,7 +28,7 @@ pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
     ]
 }
 
-/// Long enough that it is the answer that counts.
+/// A time limit so long that the server's answer decides the outcome.
 const PATIENT: &str = "call_limit_ms=20000&listen=no";
 
 /// What comes of a request while `meddle` is at work, and the token once it is asked again.
@@ -58,7 +58,7 @@ async fn behind_a_pooler(site: Site) -> Outcome {
     let way = Proxy::start(site.server.port())?;
     let bouncer = site.pooler().by_port(way.port()).start()?;
     let store = Postgres::connect(&site.url_of(ROLE, &bouncer.address(), PATIENT)).await?;
-    // Both of its connections, so that none is being made while nothing comes through.
+    // Opens both connections now, so that none is being opened while the proxy blocks.
     until("two clients of the pooler", async || {
         let asking = (0..8).map(|number| {
             let store = store.clone();
@@ -102,7 +102,7 @@ async fn unconfirmed() -> Outcome {
     Ok(())
 }
 
-/// A store by a way of its own. Both of its connections are there, so that any other is made to cancel.
+/// A store behind a proxy of its own. Both of its connections are open, so any further connection is a cancel request.
 struct Watched {
     store: Postgres,
     way: Proxy,
@@ -134,7 +134,7 @@ impl Watched {
     /// How many requests were cancelled until all was over.
     async fn cancelled(self) -> Outcome<u64> {
         self.store.close().await;
-        // When this one is let in, those before it have been seen.
+        // Once this connection is accepted, the proxy has seen all earlier ones.
         client(&self.url).await?;
         Ok(self.way.counts()?.connections_seen - self.before - 1)
     }
@@ -154,7 +154,7 @@ async fn given_up() -> Outcome {
     Ok(())
 }
 
-/// By an administrator, who ends the connection while the request waits.
+/// An administrator ends the connection while the request waits.
 async fn ended() -> Outcome {
     let site = Site::alone().await?;
     let patient = "call_limit_ms=20000&listen=no";

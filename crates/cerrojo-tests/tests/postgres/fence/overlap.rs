@@ -125,8 +125,8 @@ pub(crate) async fn a_crossing_of_two_resources_is_told_and_undone(site: Site) -
 const HOLDERS: usize = 6;
 const ROUNDS: usize = 60;
 
-/// What a holder came to.
-enum Turn {
+/// How a holder's update ended.
+enum Update {
     Wrote,
     Overtaken,
 }
@@ -144,7 +144,9 @@ pub(crate) async fn a_crowd_loses_no_update_in_a_table(site: Site) -> Outcome {
             let mut client = site.client().await?;
             for _ in 0..ROUNDS {
                 let number = tokens.fetch_add(1, Ordering::Relaxed);
-                if let Turn::Wrote = turn(&site, &mut client, LEVELS[holder % 3], number).await? {
+                if let Update::Wrote =
+                    update(&site, &mut client, LEVELS[holder % 3], number).await?
+                {
                     written.fetch_add(1, Ordering::Relaxed);
                 }
             }
@@ -161,18 +163,18 @@ pub(crate) async fn a_crowd_loses_no_update_in_a_table(site: Site) -> Outcome {
     Ok(())
 }
 
-async fn turn(
+async fn update(
     site: &Site,
     client: &mut Client,
     level: IsolationLevel,
     number: u64,
-) -> Outcome<Turn> {
+) -> Outcome<Update> {
     let mut read = None;
     loop {
         let transaction = client.build_transaction().isolation_level(level).start().await?;
         match site.admit(&transaction, number).await {
             Ok(()) => {}
-            Err(TableError::Stale(_)) => return Ok(Turn::Overtaken),
+            Err(TableError::Stale(_)) => return Ok(Update::Overtaken),
             Err(TableError::Busy { .. }) => continue,
             Err(error) => return Err(error.into()),
         }
@@ -185,7 +187,7 @@ async fn turn(
         };
         let is_written = site.write(&transaction, balance + 1).await.is_ok();
         if is_written && transaction.commit().await.is_ok() {
-            return Ok(Turn::Wrote);
+            return Ok(Update::Wrote);
         }
     }
 }

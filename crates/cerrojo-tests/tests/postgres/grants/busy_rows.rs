@@ -13,7 +13,7 @@ use crate::server::{Locks, OnServer, ROLE, client, connect, fast, start};
 const FIRST: Ask = Ask { name: "a", owner: 1, ttl_ms: 60_000, waits: false };
 const SECOND: Ask = Ask { owner: 2, ..FIRST };
 const WAITER: Ask = Ask { waits: true, ..SECOND };
-/// Of the same batch.
+/// Another name in the same batch.
 const OTHER: Ask = Ask { name: "b", ..FIRST };
 
 /// A session that has [`FIRST`]'s row FOR KEY SHARE, in a transaction, and one that asks.
@@ -236,7 +236,7 @@ pub(crate) async fn who_is_told_that_a_lock_is_busy_is_told_by_whose_transaction
     told(&["holds the row of `a`", &format!("process {pid} of role postgres")]).await;
     holder.ask("PREPARE TRANSACTION 'billing-7'").await?;
     told(&["prepared transaction 'billing-7' of role postgres", "ROLLBACK PREPARED"]).await;
-    // Two at a time have a number in common.
+    // Two transactions that hold a row together share a multixact id.
     let other = site.session().await?;
     other.ask(&key_share(FIRST.name)).await?;
     told(&["'billing-7'", "process"]).await;

@@ -29,7 +29,7 @@ const JOURNAL: &str =
     "CREATE TABLE \"cerrojo\".\"lock_journal\" (at bigserial, name text, token bigint);
     GRANT INSERT ON \"cerrojo\".\"lock_journal\" TO client;
     GRANT USAGE ON SEQUENCE \"cerrojo\".\"lock_journal_at_seq\" TO client";
-/// Writes it at each grant, while that has the name's row.
+/// Writes the journal at each grant, while the grant holds the name's row.
 const TRIGGER: &str = "CREATE FUNCTION \"cerrojo\".\"lock_note\"() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
         INSERT INTO \"cerrojo\".\"lock_journal\" (name, token) VALUES (NEW.name, NEW.token); RETURN NULL; END $$;
     CREATE TRIGGER noted AFTER UPDATE ON \"cerrojo\".\"lock\" FOR EACH ROW
@@ -117,7 +117,7 @@ async fn contend(site: Arc<Site>, ends: CancellationToken) -> Outcome {
     let locks = Locker::new(store.clone());
     let mut client = client(&site).await?;
     while !ends.is_cancelled() {
-        // The wait outlasts the test: on a busy machine one turn of the whole crowd can take that long.
+        // The wait outlasts the test: on a busy machine one round of the whole crowd can take that long.
         let guard = match locks.acquire("a").ttl(ttl(5_000)).wait(LONG * 15).await {
             Ok(guard) => guard,
             Err(error) => {

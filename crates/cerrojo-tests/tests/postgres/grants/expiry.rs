@@ -10,7 +10,7 @@ use crate::server::OnServer;
 const TTL_MS: i64 = 60_000;
 const HOLDER: Ask = Ask { name: "a", owner: 1, ttl_ms: 60_000, waits: false };
 const WAITER: Ask = Ask { owner: 2, waits: true, ..HOLDER };
-/// Of a lock that has been handed over.
+/// How long a lease lasts after a hand-over, until its first renewal.
 const PROVISIONAL_MS: i64 = 2_000;
 
 // Proves: one-holder

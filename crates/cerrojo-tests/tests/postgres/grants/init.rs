@@ -52,7 +52,7 @@ pub(crate) async fn init_while_locks_are_in_use_changes_nothing_and_interrupts_n
     Ok(soon("the waiter", waiter).await???.release().await?)
 }
 
-/// Whatever goes wrong goes up.
+/// Any error fails the test.
 async fn cycle(locks: Locks, ends: CancellationToken) -> cerrojo::Result<usize> {
     let mut cycles = 0;
     while !ends.is_cancelled() {
@@ -87,8 +87,9 @@ pub(crate) async fn a_newer_schema_is_refused_and_left_alone(site: Site) -> Outc
     Ok(())
 }
 
-/// As `init` does it: other tests grant rights on the same schema.
-pub(crate) const IN_TURN: &str = "SELECT pg_advisory_xact_lock(hashtextextended('\"cerrojo\"', 0))";
+/// Takes the advisory lock that `init` takes, because other tests grant rights on the same schema.
+pub(crate) const INIT_LOCK: &str =
+    "SELECT pg_advisory_xact_lock(hashtextextended('\"cerrojo\"', 0))";
 
 // Proves: safe-setup
 pub(crate) async fn the_files_applied_one_by_one_make_the_same_as_init(made: Site) -> Outcome {
@@ -97,7 +98,7 @@ pub(crate) async fn the_files_applied_one_by_one_make_the_same_as_init(made: Sit
         let text = std::fs::read_to_string(format!("{FOLDER}/{file}.sql"))?;
         let text = text.replace("\"lock", &format!("\"{}", by_hand.table));
         let text = text.replace("\"a_role\"", "client");
-        by_hand.server.superuser_sql(&format!("BEGIN; {IN_TURN}; {text}; COMMIT"))?;
+        by_hand.server.superuser_sql(&format!("BEGIN; {INIT_LOCK}; {text}; COMMIT"))?;
     }
     let definitions_made = definitions(&made).await?;
     assert_eq!(definitions(&by_hand).await?, definitions_made);
@@ -107,7 +108,7 @@ pub(crate) async fn the_files_applied_one_by_one_make_the_same_as_init(made: Sit
     Ok(locks.acquire("a").await?.release().await?)
 }
 
-/// As the first of the files has it: all of them but the one that is for `init` alone, and those that are statements of the library.
+/// The order of the SQL files, as the header of `tables.sql` states it.
 fn stated_order() -> Outcome<Vec<String>> {
     let text = std::fs::read_to_string(format!("{FOLDER}/tables.sql"))?.replace("\n-- ", " ");
     let (_, behind) = text.split_once("own the store: ").ok_or("no order is stated")?;
@@ -136,7 +137,7 @@ async fn definitions(site: &Site) -> Outcome<String> {
     Ok(site.session().await?.ask(&look).await?.replace(table, "lock"))
 }
 
-/// Until there is something that only the owner can do.
+/// The role's `init` succeeds until the store needs a change that only its owner can make.
 pub(crate) async fn a_role_that_may_only_use_a_store_is_told_that_it_is_up_to_date(
     site: Site,
 ) -> Outcome {

@@ -72,7 +72,7 @@ async fn is_handed_over(observer: &Session) -> Outcome {
     Ok(())
 }
 
-/// The same by the library: its release is under way while somebody's transaction has the row.
+/// The library's release is in flight while another transaction holds the row.
 // Proves: progress
 pub(crate) async fn a_release_is_asked_again_until_the_row_is_nobodys(site: Site) -> Outcome {
     let (locks, others, somebody) =
@@ -120,7 +120,7 @@ pub(crate) async fn news_from_before_the_latest_request_are_not_taken_for_a_gran
 }
 
 const ASK: Ask = Ask { name: "a", owner: 1, ttl_ms: 60_000, waits: false };
-/// Whose request comes before.
+/// The owner of an earlier request.
 const OTHER: Ask = Ask { owner: 2, ..ASK };
 
 pub(crate) async fn a_grant_of_a_new_row_that_is_not_committed_yet_is_taken_back(
@@ -138,7 +138,9 @@ pub(crate) async fn a_grant_of_a_free_row_that_is_not_committed_yet_is_taken_bac
     is_taken_back(&site, (ASK, "granted"), "released").await
 }
 
-pub(crate) async fn a_place_in_line_that_is_not_committed_yet_is_taken_back(site: Site) -> Outcome {
+pub(crate) async fn a_place_in_the_queue_that_is_not_committed_yet_is_taken_back(
+    site: Site,
+) -> Outcome {
     site.client().await?.ask(&acquire(&[OTHER])).await?;
     is_taken_back(&site, (Ask { waits: true, ..ASK }, "held"), "gone").await
 }

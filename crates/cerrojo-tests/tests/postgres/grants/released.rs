@@ -6,7 +6,7 @@ use cerrojo_tests::{LONG, Outcome, check_error, kind, soon, ttl, until};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    init::IN_TURN,
+    init::INIT_LOCK,
     site::{Ask, Session, Site, acquire, break_now, prune, release, renew},
 };
 use crate::server::Locks;
@@ -133,12 +133,12 @@ pub(crate) async fn an_administrator_brings_the_store_of_another_role_up_to_date
     let (owner, site) = (site.new_role()?, Site { table: format!("old_{}", site.table), ..site });
     let released = RELEASED.replace("\"lock", &format!("\"{}", site.table));
     site.server.superuser_sql(&format!(
-        "BEGIN; {IN_TURN}; GRANT USAGE, CREATE ON SCHEMA cerrojo TO {owner}; SET LOCAL ROLE {owner}; {released}"
+        "BEGIN; {INIT_LOCK}; GRANT USAGE, CREATE ON SCHEMA cerrojo TO {owner}; SET LOCAL ROLE {owner}; {released}"
     ))?;
     for role in ["postgres", &owner] {
         // With this setting, psql gives each statement a savepoint.
         site.server.superuser_sql(&format!(
-            "\\set ON_ERROR_ROLLBACK on\nBEGIN; {IN_TURN}; SET LOCAL ROLE {role}; {}",
+            "\\set ON_ERROR_ROLLBACK on\nBEGIN; {INIT_LOCK}; SET LOCAL ROLE {role}; {}",
             Postgres::builder(&site.url()).init_sql()?
         ))?;
         all_works(&site).await?;
@@ -163,7 +163,7 @@ pub(crate) async fn an_init_takes_a_table_of_a_third_role_only_if_the_owner_lack
     let (third, shares) = (site.new_role()?, format!("cerrojo.{}_share", site.table));
     let sql = Postgres::builder(&site.url()).init_sql()?;
     let init_after =
-        |step: String| site.server.superuser_sql(&format!("BEGIN; {IN_TURN}; {step}; {sql}"));
+        |step: String| site.server.superuser_sql(&format!("BEGIN; {INIT_LOCK}; {step}; {sql}"));
     init_after(format!(
         "GRANT USAGE, CREATE ON SCHEMA cerrojo TO {owner}; SET LOCAL ROLE {owner}"
     ))?;
@@ -222,7 +222,8 @@ pub(crate) async fn a_store_that_is_open_to_all_stays_so_over_an_upgrade(site: S
             .map(|function| format!("\"cerrojo\".\"lock_{function}\""))
             .join(", ");
     // As `init` does it: other tests grant rights on the same schema.
-    let opening = format!("{}; {} TO PUBLIC", super::init::IN_TURN, opening.replace("ROLE", &role));
+    let opening =
+        format!("{}; {} TO PUBLIC", super::init::INIT_LOCK, opening.replace("ROLE", &role));
     site.session().await?.ask(&opening).await?;
     Postgres::builder(&site.url_of("postgres")).init().await?;
     let locks = cerrojo::Locker::new(Postgres::connect(&site.url_of(&role)).await?);

@@ -157,12 +157,12 @@ impl Session {
         Ok(rows.map(line).collect::<Vec<_>>().join("\n"))
     }
 
-    /// The same as a number.
+    /// Runs a query that returns one number.
     pub(crate) async fn number(&self, text: &str) -> Outcome<i64> {
         Ok(self.ask(text).await?.parse()?)
     }
 
-    /// The same, in a task of its own.
+    /// Runs statements in a task of their own.
     pub(crate) fn call(&self, text: &str) -> Call {
         let (session, text) = (self.clone(), text.to_owned());
         let pid = self.pid;

@@ -54,7 +54,7 @@ async fn overtaken(site: &Site, take_row: &str) -> Outcome {
     Ok(())
 }
 
-/// By a late request of its owner, say.
+/// A late request of the owner, for example, can cause such a new grant.
 pub(crate) async fn a_grant_whose_owner_was_granted_anew_is_lost_at_its_next_renewal(
     site: Site,
 ) -> Outcome {
@@ -134,7 +134,7 @@ pub(crate) async fn a_timeline_that_no_token_has_room_for_is_refused(site: Site)
 /// What the `init` of 0.1.0 (ddb1128) writes over the functions that begin a new life.
 const RELEASED_LIFE: &str = include_str!("life_ddb1128.sql");
 const HOUR_NANOS: i64 = 3_600_000_000_000;
-/// At 50,000 a second.
+/// An hour of 50,000 grants a second.
 const GRANTS_AN_HOUR: i64 = 180_000_000;
 
 async fn init(site: &Site) -> Outcome {
@@ -217,7 +217,7 @@ pub(crate) async fn a_backup_from_before_an_upgrade_repeats_no_token_after_init(
     Ok(())
 }
 
-/// Such a server may hold an older backup. Any other may have a standby that lacks the upgrade.
+/// A server that is unused since its start may hold an older backup. Any other may have a standby that lacks the upgrade.
 // Proves: rising-tokens
 pub(crate) async fn an_upgrade_makes_tokens_leap_only_on_a_server_that_is_unused_since_its_start(
     site: Site,
@@ -235,7 +235,7 @@ pub(crate) async fn an_upgrade_makes_tokens_leap_only_on_a_server_that_is_unused
     Ok(())
 }
 
-/// Its count is that of a late timeline, which the clock of this one would not reach for decades.
+/// The sequence has the value of a late timeline, which this cluster's clock would not reach for decades.
 // Proves: rising-tokens
 pub(crate) async fn a_store_from_another_cluster_repeats_no_token_after_a_restore(
     site: Site,

@@ -110,7 +110,7 @@ pub(crate) async fn a_cut_during_the_commit_says_indeterminate(site: Site) -> Ou
     Ok(())
 }
 
-/// The pooler says so in an error of its own.
+/// The pooler reports the lost server with an error of its own.
 // Proves: unknown-outcome
 pub(crate) async fn a_pooler_that_lost_its_server_during_the_commit_says_indeterminate(
     site: Site,

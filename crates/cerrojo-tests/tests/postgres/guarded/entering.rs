@@ -165,7 +165,7 @@ pub(crate) async fn a_guard_that_meets_a_grant_under_way_is_refused(site: Site) 
     Ok(())
 }
 
-/// Both locks are held; all others ask for both of them all the time. (Two transactions of the holder's own are another matter: they take turns.)
+/// Both locks are held, and other clients keep asking for both. `overlap.rs` tests two transactions of the holder itself.
 // Proves: guarded-write
 pub(crate) async fn two_names_in_opposite_order_never_deadlock(site: Site) -> Outcome {
     let (store, locks) = site.locks().await?;

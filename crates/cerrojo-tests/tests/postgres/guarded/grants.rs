@@ -133,7 +133,7 @@ pub(crate) async fn the_shorter_limit_counts_and_none_stays(site: Site) -> Outco
     Ok(transaction.commit().await?)
 }
 
-/// Where the server allows it at all.
+/// The test's server has two-phase commit switched on.
 pub(crate) async fn a_guarded_transaction_cannot_be_prepared(_: Site) -> Outcome {
     let server = start(&fast().option("max_prepared_transactions", "2"))?;
     let site = Site::on(Arc::new(server)).await?;

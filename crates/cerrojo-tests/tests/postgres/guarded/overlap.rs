@@ -81,7 +81,7 @@ pub(crate) async fn a_commit_that_comes_late_is_waited_for_by_the_holders_next_t
     Ok(late.guard.release().await?)
 }
 
-/// Its snapshot is from before that commit.
+/// The second transaction's snapshot is from before the late commit.
 pub(crate) async fn a_repeatable_read_that_met_a_late_commit_has_to_begin_anew(
     site: Site,
 ) -> Outcome {
@@ -110,7 +110,8 @@ pub(crate) async fn a_transaction_that_waits_for_an_open_one_says_so_in_time(
     assert!(error.to_string().contains("an earlier transaction"), "{error}");
     late.proxy.heal()?;
     // The same connection is fit for the next.
-    let next = soon("a turn", late.store.transaction(&late.guard, &mut client)).await??;
+    let next =
+        soon("the next transaction", late.store.transaction(&late.guard, &mut client)).await??;
     next.rollback().await?;
     Ok(late.guard.release().await?)
 }
@@ -136,7 +137,7 @@ pub(crate) async fn a_guard_inside_of_a_savepoint_is_refused(site: Site) -> Outc
     Ok(guard.release().await?)
 }
 
-/// Each has one turn, and waits for the other's.
+/// Each transaction has entered one lock, and waits to enter the other.
 // Proves: guarded-write
 pub(crate) async fn of_two_transactions_that_cross_one_goes_on_and_one_begins_anew(
     site: Site,

@@ -98,8 +98,8 @@ pub(crate) async fn an_expired_permit_stays_taken_until_its_transaction_ends(
     soon("the permits", next).await???.release().await?;
     third.release().await?;
     assert_eq!(site.balance()?, 1);
-    let turns = format!("SELECT count(*) FROM cerrojo.{}_turn", site.table);
-    assert_eq!(site.server.superuser_sql(&turns)?, "0");
+    let rows = format!("SELECT count(*) FROM cerrojo.{}_turn", site.table);
+    assert_eq!(site.server.superuser_sql(&rows)?, "0");
     Ok(())
 }
 

@@ -34,7 +34,7 @@ impl OnServer for Site {
 }
 
 impl Site {
-    /// Another one on the same server.
+    /// Another site on the same server.
     pub(crate) async fn another(&self) -> Outcome<Self> {
         Self::on(Arc::clone(&self.server)).await
     }
@@ -48,19 +48,19 @@ impl Site {
         format!("UPDATE {} SET balance = balance + 1", self.account())
     }
 
-    /// What is committed there.
+    /// The committed balance.
     pub(crate) fn balance(&self) -> Outcome<i64> {
         let answer =
             self.server.superuser_sql(&format!("SELECT balance FROM {}", self.account()))?;
         Ok(answer.parse()?)
     }
 
-    /// Of the store, by a server's or a proxy's port.
+    /// The store's URL, with the port of the server or of a proxy.
     pub(crate) fn url_at(&self, port: u16) -> String {
         format!("{}?sslmode=disable&table={}", self.client_url_at(port), self.table)
     }
 
-    /// Of the user's own client.
+    /// The URL for the user's own client.
     pub(crate) fn client_url_at(&self, port: u16) -> String {
         format!("postgres://{ROLE}:{}@127.0.0.1:{port}/app", self.server.password())
     }

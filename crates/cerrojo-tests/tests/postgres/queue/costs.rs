@@ -87,8 +87,8 @@ pub(crate) async fn a_thousand_locks_and_a_thousand_waiters_share_three_connecti
         let waiting = waiting.clone();
         waiters.spawn(async move { waiting.acquire(job(number).as_str()).await?.release().await });
     }
-    let line = "SELECT count(*) FROM LOCK_waiter";
-    until("all in a queue", async || Ok(site.number(line).await? == 1_000)).await?;
+    let count = "SELECT count(*) FROM LOCK_waiter";
+    until("all in a queue", async || Ok(site.number(count).await? == 1_000)).await?;
     let asked_max = watch(start, 1_000).await?;
     assert_eq!(site.connections().await?, 3);
     assert!(waiters.try_join_next().is_none(), "a waiter ended");
@@ -146,7 +146,7 @@ async fn of_table(site: &Site, column: &str, table: &str) -> Outcome<i64> {
 
 /// It uses neither the queue nor notifications.
 // Proves: bounded-cost
-pub(crate) async fn an_uncontended_cycle_is_two_commits_and_knows_no_line(site: Site) -> Outcome {
+pub(crate) async fn an_uncontended_cycle_is_two_commits_and_reads_no_queue(site: Site) -> Outcome {
     const SCANS: &str = "seq_scan + coalesce(idx_scan, 0)";
     let mut apart = site.apart().await?;
     let (before, scans) =
@@ -160,9 +160,9 @@ pub(crate) async fn an_uncontended_cycle_is_two_commits_and_knows_no_line(site: 
     apart.until_counted().await?;
     let made = commits(&site, &mut apart).await? - before;
     assert!((1_000..1_000 + COMMITS_BESIDE).contains(&made), "{made} commits");
-    assert_eq!(of_table(&apart, SCANS, "_waiter").await?, scans, "the line was looked at");
+    assert_eq!(of_table(&apart, SCANS, "_waiter").await?, scans, "the queue was read");
     let calls = [("acquire", 500), ("give_back", 500), ("renew", 0)];
-    for (function, expected) in calls.into_iter().chain(OF_THE_LINE.map(|name| (name, 0))) {
+    for (function, expected) in calls.into_iter().chain(QUEUE_FUNCTIONS.map(|name| (name, 0))) {
         assert_eq!(apart.calls(function).await?, expected, "{function}");
     }
     let cold = of_table(&apart, "n_tup_upd - n_tup_hot_upd", "").await?;
@@ -171,7 +171,7 @@ pub(crate) async fn an_uncontended_cycle_is_two_commits_and_knows_no_line(site: 
 }
 
 /// The functions by which the queue is kept.
-const OF_THE_LINE: [&str; 3] = ["join", "hand_over", "tell"];
+const QUEUE_FUNCTIONS: [&str; 3] = ["join", "hand_over", "tell"];
 
 // Proves: bounded-cost
 pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
@@ -189,7 +189,7 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     guard.release().await?;
     drop((store, lockers));
     site.until_counted().await?;
-    for function in OF_THE_LINE {
+    for function in QUEUE_FUNCTIONS {
         assert!(site.calls(function).await? >= 20, "{function}");
     }
     let (releases, hand_overs) = (site.calls("give_back").await?, site.calls("hand_over").await?);

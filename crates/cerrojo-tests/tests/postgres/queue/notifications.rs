@@ -1,4 +1,4 @@
-//! News that nobody tells: a lost notification, a row changed by hand, a holder that is silent, a server that was away.
+//! Changes of which no waiter is notified: a lost notification, a row changed by hand, a silent holder, a server that was away.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::server::OnServer;
 
 pub(crate) use cerrojo_tests::queue::notifications::{
     holders_that_crash_one_after_another_cost_one_ttl_each,
-    lost_news_are_noticed_by_the_next_in_line_and_by_the_tick as a_lost_notification_is_noticed_by_the_next_in_line_and_by_the_tick,
+    lost_news_are_noticed_by_the_next_in_line_and_by_the_tick as a_lost_notification_is_noticed_by_the_next_waiter_and_by_the_tick,
     the_next_enters_right_after_the_ttl_of_a_silent_holder,
     what_is_freed_by_hand_is_noticed_by_the_tick as a_row_freed_by_hand_is_noticed_by_the_tick,
 };

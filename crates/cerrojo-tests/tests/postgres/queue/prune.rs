@@ -38,7 +38,7 @@ async fn step(site: &Site, after: &str, idle_ms: i64) -> Outcome<(i64, i64, Stri
 }
 
 // Proves: clean-up
-pub(crate) async fn pruning_goes_in_steps_and_leaves_locks_lines_and_tokens_alone(
+pub(crate) async fn pruning_goes_in_steps_and_leaves_locks_queues_and_tokens_alone(
     site: Site,
 ) -> Outcome {
     let (locks, lockers) = (site.locks().await?, site.lockers(3).await?);

@@ -32,7 +32,7 @@ const ROUNDING: Duration = Duration::from_micros(2);
 pub(crate) struct Site {
     pub(crate) server: Arc<PostgresServer>,
     pub(crate) database: String,
-    /// Also what the connections of its stores call themselves.
+    /// The table's name, which is also the `application_name` of the test's stores.
     pub(crate) table: String,
     observer: Option<Client>,
     looks: AtomicI64,
@@ -45,7 +45,7 @@ impl OnServer for Site {
 }
 
 impl Site {
-    /// Another one in a database of its own, where nobody else is counted.
+    /// Another site, in a database of its own, whose statistics count no other test.
     pub(crate) async fn apart(&self) -> Outcome<Self> {
         let database = fresh_name();
         self.look(&format!("CREATE DATABASE {database}")).await?;
@@ -66,7 +66,7 @@ impl Site {
         Ok(())
     }
 
-    /// How often it has looked in all.
+    /// How many queries the observing connection has sent.
     pub(crate) fn close_observer(&mut self) -> i64 {
         self.observer = None;
         self.looks.load(Ordering::Relaxed)
@@ -140,7 +140,7 @@ pub(crate) fn locker(store: Postgres) -> Locks {
     Locker::with_options(store, options)
 }
 
-/// Gives it back; what is unknown, since the server was away, is asked again by itself.
+/// Releases the lock. An unknown outcome is accepted, because the locker retries in the background.
 pub(crate) async fn release(guard: FencedGuard) -> Outcome {
     match guard.release().await {
         Err(error) if error.kind() != ErrorKind::Indeterminate => Err(error.into()),

@@ -58,7 +58,7 @@ pub(crate) async fn processes_enter_in_order_with_rising_tokens(site: Site) -> O
 }
 
 /// The lock is free though somebody waits: its row was changed by hand, and nobody was told.
-pub(crate) async fn a_newcomer_leaves_a_free_lock_to_the_line(site: Site) -> Outcome {
+pub(crate) async fn a_newcomer_leaves_a_free_lock_to_the_queue(site: Site) -> Outcome {
     site.hold_silently(60_000).await?;
     let (first, newcomer) = (site.locks().await?, site.locks().await?);
     let waiter = Waiter::start(&first, ttl(30_000));
@@ -67,7 +67,7 @@ pub(crate) async fn a_newcomer_leaves_a_free_lock_to_the_line(site: Site) -> Out
     site.free_by_hand().await?;
     let answer = newcomer.try_acquire(NAME).await;
     assert_eq!(kind_of(&answer), Some(ErrorKind::Contended), "{answer:?}");
-    // Its try was what told the waiter.
+    // The newcomer's attempt has handed the lock to the waiter.
     Ok(waiter.entered().await?.0.release().await?)
 }
 
@@ -83,8 +83,8 @@ pub(crate) async fn a_killed_head_delays_the_rest_by_two_seconds(site: Site) -> 
     site.until_waiting(0).await
 }
 
-/// For as long as a place is kept; here the clock of its place is set ahead.
-pub(crate) async fn a_head_of_whom_nothing_was_heard_for_long_has_left_the_line(
+/// The test moves the end of the waiter's place back by 6 s, instead of waiting for that long.
+pub(crate) async fn a_head_of_whom_nothing_was_heard_for_long_has_left_the_queue(
     site: Site,
 ) -> Outcome {
     let (guard, mut children) = queued(&site, &same(&site, 3)).await?;
@@ -137,7 +137,7 @@ pub(crate) async fn a_leave_that_is_lost_ends_by_itself(site: Site) -> Outcome {
     Ok(guard.release().await?)
 }
 
-/// At many moments around the one at which the lock becomes its own.
+/// Cancels the waiter at many instants around the hand-over.
 // Proves: clean-up
 pub(crate) async fn a_waiter_cancelled_at_the_hand_over_passes_the_lock_on(site: Site) -> Outcome {
     cancelled_at_the_hand_over(&site, 100, Duration::from_micros(50)).await?;
@@ -167,7 +167,7 @@ async fn wait_often(locks: Locks) -> Outcome<usize> {
     Ok(granted)
 }
 
-/// The store's memory of its waiters, as it shows itself.
+/// Whether the store's `Debug` output shows no registered waiter.
 fn remembers_nobody(store: &Postgres) -> bool {
     format!("{store:?}").contains("waiting: {}")
 }
