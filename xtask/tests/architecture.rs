@@ -308,19 +308,43 @@ fn dependencies_stay_in_their_crates() {
     );
 }
 
-/// No lint reads SQL.
+/// All literals of Rust code, including those in the arguments of macros.
+fn literals(mut cursor: Cursor<'_>) -> String {
+    let mut found = String::new();
+    while let Some((token, next)) = cursor.token_tree() {
+        if let Some((inside, ..)) = cursor.any_group() {
+            found += &literals(inside);
+        } else if cursor.literal().is_some() {
+            found += &token.to_string();
+        }
+        cursor = next;
+    }
+    found
+}
+
+/// No lint reads SQL, so this test reads the store's SQL files and the strings of its Rust files.
 #[test]
 fn the_local_store_asks_sqlite_for_no_time_and_no_randomness() {
-    let mut paths = vec![PathBuf::from(WORKSPACE).join("crates/cerrojo/src/backend/local/sql")];
+    let mut paths = vec![PathBuf::from(WORKSPACE).join("crates/cerrojo/src/backend/local")];
+    let mut all = String::new();
     while let Some(path) = paths.pop() {
         if let Ok(folder) = fs::read_dir(&path) {
             paths.extend(folder.map(|entry| entry.unwrap().path()));
             continue;
         }
-        let sql = fs::read_to_string(path).unwrap().to_lowercase();
+        let mut text = fs::read_to_string(&path).unwrap();
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            text = literals(syn::buffer::TokenBuffer::new2(text.parse().unwrap()).begin());
+        }
         let calls = ["current_time", "time(", "julianday(", "unixepoch(", "random(", "randomblob("];
-        assert!(!calls.iter().any(|call| sql.contains(call)), "{sql}");
+        let found = calls.iter().find(|call| text.to_lowercase().contains(**call));
+        assert_eq!(found, None, "{}", path.display());
+        all += &text;
     }
+    assert!(
+        all.contains("CREATE TABLE lease") && all.contains("DELETE FROM lease"),
+        "SQL was missed"
+    );
 }
 
 #[test]

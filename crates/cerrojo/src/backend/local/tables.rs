@@ -1,12 +1,5 @@
 //! The tables, and the one step that each operation takes on them. Runs on the worker's thread, inside a transaction.
 
-/// The statement in this SQL file.
-macro_rules! sql {
-    ($name:literal) => {
-        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/backend/local/sql/", $name, ".sql"))
-    };
-}
-
 mod batch;
 mod grants;
 mod inspect;

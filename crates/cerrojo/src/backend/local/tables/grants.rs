@@ -9,6 +9,7 @@ use super::{
     record::{LeaseRow, signed},
     shares::{Group, Held},
     steps::{AcquireStep, Granted},
+    waiters::DELETE_WAITER,
 };
 use crate::{
     HolderInfo, Share,
@@ -18,6 +19,10 @@ use crate::{
     },
     spi::Admission,
 };
+
+pub(super) const INSERT_LEASE: &str = "\
+    INSERT OR REPLACE INTO lease (name, owner, token, granted_at, expires_at, broken, identity, proof) \
+    VALUES (?1, ?2, ?3, ?4, ?5, 0, ?6, ?7)";
 
 /// Why an acquire was refused.
 #[derive(Clone, Debug)]
@@ -61,7 +66,7 @@ impl Tables {
         }
         let granted = self.grant(ask)?;
         if is_queued {
-            self.execute(sql!("leave"), [ask.owner.as_bytes()])?;
+            self.execute(DELETE_WAITER, [ask.owner.as_bytes()])?;
         }
         Ok(Ok(granted))
     }
@@ -108,7 +113,7 @@ impl Tables {
         match place.admission() {
             Admission::Enter => {
                 if place.is_queued {
-                    self.execute(sql!("leave"), [ask.owner.as_bytes()])?;
+                    self.execute(DELETE_WAITER, [ask.owner.as_bytes()])?;
                 }
                 self.enter(group, ask, place.is_queued).map(Ok)
             }
@@ -153,7 +158,7 @@ impl Tables {
             ask.identity,
             ask.proof
         ];
-        self.execute(sql!("grant"), row)?;
+        self.execute(INSERT_LEASE, row)?;
         Granted::read(token, ends, Share::Exclusive)
     }
 
@@ -171,6 +176,10 @@ impl Tables {
             ask.identity,
             signed(self.now)
         ];
-        self.execute(sql!("join"), row)
+        let insert = "INSERT INTO waiter (name, owner, peer, share, identity, since) \
+            VALUES (?1, ?2, ?3, ?4, ?5, ?6) \
+            ON CONFLICT (owner) DO UPDATE SET peer = excluded.peer, share = excluded.share \
+            WHERE peer <> excluded.peer OR share IS NOT excluded.share";
+        self.execute(insert, row)
     }
 }

@@ -7,7 +7,7 @@ use rusqlite::params;
 use super::{
     Tables,
     record::{LeaseRow, signed, unsigned},
-    shares::{Group, Held},
+    shares::{DELETE_LEASE, Group, Held},
 };
 use crate::{Activity, HolderInfo, LockName, OwnerId, backend::local::error::Outcome, spi::Break};
 
@@ -47,7 +47,11 @@ impl Tables {
         while listed.len() < limit {
             let missing = i64::try_from(limit - listed.len()).unwrap_or(i64::MAX);
             let values = params![after, signed(self.now), missing];
-            let page = self.rows(sql!("leases"), values, LeaseRow::read)?;
+            let select = "\
+                SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total \
+                FROM lease WHERE name > ?1 AND expires_at > ?2 AND granted_at <= ?2 \
+                ORDER BY name LIMIT ?3";
+            let page = self.rows(select, values, LeaseRow::read)?;
             let Some(last) = page.last() else { break };
             last.name.as_str().clone_into(&mut after);
             for row in page {
@@ -68,7 +72,11 @@ impl Tables {
         let Some(own) = leases.into_iter().find(|lease| lease.owner == owner) else {
             return Ok(false);
         };
-        let update = if group.is_some() { sql!("share/identity") } else { sql!("identity") };
+        let update = if group.is_some() {
+            "UPDATE share SET identity = ?3 WHERE name = ?1 AND token = ?2"
+        } else {
+            "UPDATE lease SET identity = ?3 WHERE name = ?1 AND token = ?2"
+        };
         let token = own.token;
         self.execute(update, params![name.as_str(), token, own.identity_with(activity)])?;
         Ok(true)
@@ -102,7 +110,9 @@ impl Tables {
             }
             lease.broken = true;
             match (&mut group, when) {
-                (None, Break::AtExpiry) => self.execute(sql!("break"), [name.as_str()])?,
+                (None, Break::AtExpiry) => {
+                    self.execute("UPDATE lease SET broken = 1 WHERE name = ?1", [name.as_str()])?
+                }
                 (None, Break::Now) => self.free(name)?,
                 (Some(_), Break::AtExpiry) => self.update_share(&lease)?,
                 (Some(group), Break::Now) => self.remove_share(group, &lease)?,
@@ -116,14 +126,16 @@ impl Tables {
     }
 
     fn free(&mut self, name: &LockName) -> Outcome<()> {
-        self.execute(sql!("free"), [name.as_str()])?;
+        self.execute(DELETE_LEASE, [name.as_str()])?;
         self.wake_next(name)
     }
 
     /// Removes leases that have ended and processes that are gone.
     pub(crate) fn prune(&mut self) -> Outcome<u64> {
         let (shares, mut removed) = (self.count_shares()?, 0);
-        self.run(sql!("share/remove_orphans"))?;
+        let delete = "DELETE FROM share WHERE name NOT IN (SELECT name FROM lease \
+            WHERE taken IS NOT NULL)";
+        self.run(delete)?;
         for record in self.records()? {
             if !record.share.is_exclusive() {
                 self.leases(&record.name, 0)?;
@@ -140,6 +152,6 @@ impl Tables {
     }
 
     fn count_shares(&self) -> Outcome<u64> {
-        Ok(unsigned(self.statement(sql!("share/count"))?.query_row([], |row| row.get(0))?))
+        Ok(unsigned(self.statement("SELECT count(*) FROM share")?.query_row([], |row| row.get(0))?))
     }
 }

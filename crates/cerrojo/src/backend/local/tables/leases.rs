@@ -7,12 +7,21 @@ use super::{
     record::{LeaseRow, read_proof, signed, unsigned, write_proof},
     shares::{Group, Held},
     steps::{Ended, Granted},
+    waiters::DELETE_WAITER,
 };
 use crate::{
     LockName, OwnerId, Share,
     backend::local::{error::Outcome, machine::Machine, process::Proof, sockets::PeerId},
     spi::Load,
 };
+
+pub(super) const RENEW_UNCHANGED: &str = "UPDATE lease SET counted_from = ?3, expires_at = ?4 \
+    WHERE name = ?1 AND owner = ?2 AND expires_at = ?5 AND broken = 0 AND granted_at <= ?3 AND (proof IS NULL OR proof = ?6)";
+pub(super) const RELEASE_UNCHANGED: &str = "DELETE FROM lease \
+    WHERE name = ?1 AND owner = ?2 AND expires_at = ?3";
+pub(super) const SELECT_LEASE: &str = "\
+    SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total \
+    FROM lease WHERE name = ?1";
 
 /// This process as a keeper, from its own proof if it has one.
 fn keeper(own_proof: Option<&str>) -> Outcome<Proof> {
@@ -58,7 +67,7 @@ impl Tables {
         let is_longer = now < held.ends && held.ends < ends;
         if is_longer
             && held.share.is_exclusive()
-            && self.statement(sql!("renew"))?.execute(row)? == 1
+            && self.statement(RENEW_UNCHANGED)?.execute(row)? == 1
         {
             return Ok(Some(Granted { ends, ..held }));
         }
@@ -76,7 +85,11 @@ impl Tables {
         let now = self.now;
         let asked = now.saturating_add(ttl_ns);
         let row = params![name.as_str(), owner.as_bytes(), signed(now), signed(asked)];
-        let mut statement = self.statement(sql!("prolong"))?;
+        let update = "UPDATE lease SET counted_from = CASE WHEN ?4 > expires_at THEN ?3 ELSE counted_from END, \
+            expires_at = max(expires_at + 1, ?4) \
+            WHERE name = ?1 AND owner = ?2 AND expires_at > ?3 AND broken = 0 \
+            RETURNING token, expires_at";
+        let mut statement = self.statement(update)?;
         let prolonged: Option<(i64, i64)> =
             statement.query_row(row, |row| Ok((row.get(0)?, row.get(1)?))).optional()?;
         prolonged
@@ -123,7 +136,8 @@ impl Tables {
                 let granted = self.lengthen(name, owner, ttl_ns)?;
                 if granted.is_some() {
                     let proof = change(lease.proof, &self.machine).as_ref().map(write_proof);
-                    self.execute(sql!("bind"), params![name.as_str(), owner.as_bytes(), proof])?;
+                    let update = "UPDATE lease SET proof = ?3 WHERE name = ?1 AND owner = ?2";
+                    self.execute(update, params![name.as_str(), owner.as_bytes(), proof])?;
                 }
                 Ok(granted)
             }
@@ -157,18 +171,19 @@ impl Tables {
     /// Removes the owner's exclusive lease, and says when it would have ended. None: it has none with the end that was seen.
     fn end(&self, name: &LockName, owner: OwnerId, seen: Option<u64>) -> Outcome<Option<u64>> {
         let Some(seen) = seen else {
-            let mut statement = self.statement(sql!("give_back"))?;
+            let delete = "DELETE FROM lease WHERE name = ?1 AND owner = ?2 RETURNING expires_at";
+            let mut statement = self.statement(delete)?;
             let row = params![name.as_str(), owner.as_bytes()];
             return Ok(statement.query_row(row, |row| row.get(0)).optional()?.map(unsigned));
         };
         let row = params![name.as_str(), owner.as_bytes(), signed(seen)];
-        let ended = self.statement(sql!("release"))?.execute(row)?;
+        let ended = self.statement(RELEASE_UNCHANGED)?.execute(row)?;
         Ok((ended > 0).then_some(seen))
     }
 
     /// Removes a waiter from its queue, and wakes those whom it has kept out.
     pub(crate) fn leave(&mut self, name: &LockName, owner: OwnerId) -> Outcome<()> {
-        let left = self.statement(sql!("leave"))?.execute([owner.as_bytes()])?;
+        let left = self.statement(DELETE_WAITER)?.execute([owner.as_bytes()])?;
         if left > 0 { self.wake_next(name) } else { Ok(()) }
     }
 
@@ -179,13 +194,15 @@ impl Tables {
         owner: OwnerId,
         peer: PeerId,
     ) -> Outcome<()> {
-        let left =
-            self.statement(sql!("leave_from"))?.execute([owner.as_bytes(), peer.as_bytes()])?;
+        let delete = "DELETE FROM waiter WHERE owner = ?1 AND peer = ?2";
+        let left = self.statement(delete)?.execute([owner.as_bytes(), peer.as_bytes()])?;
         if left > 0 { self.wake_next(name) } else { Ok(()) }
     }
 
     pub(super) fn records(&self) -> Outcome<Vec<LeaseRow>> {
-        self.rows(sql!("all_leases"), [], LeaseRow::read)
+        let select = "SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total \
+            FROM lease";
+        self.rows(select, [], LeaseRow::read)
     }
 
     pub(super) fn held(&mut self, name: &LockName) -> Outcome<Held> {
@@ -202,7 +219,7 @@ impl Tables {
     }
 
     fn record(&self, name: &LockName) -> Outcome<Option<LeaseRow>> {
-        let mut statement = self.statement(sql!("lease"))?;
+        let mut statement = self.statement(SELECT_LEASE)?;
         let mut rows = statement.query([name.as_str()])?;
         rows.next()?.map(LeaseRow::read).transpose()
     }
@@ -220,7 +237,9 @@ impl Tables {
         let now = self.now;
         let record = record.counted_from(now);
         let row = params![record.name.as_str(), signed(record.expires_at), signed(now)];
-        self.execute(sql!("restart_ttl"), row)?;
+        let update = "UPDATE lease SET expires_at = ?2, counted_from = ?3, granted_at = min(granted_at, ?3) \
+            WHERE name = ?1";
+        self.execute(update, row)?;
         Ok(record)
     }
 

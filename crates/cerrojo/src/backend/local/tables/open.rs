@@ -22,15 +22,24 @@ const ADDED: [(&str, &str, &str); 4] = [
     (
         "lease_never_shorter",
         "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
-        sql!("never_shorter"),
+        include_str!("../sql/never_shorter.sql"),
     ),
+    // The machine's total suspend time that the tables account for, in nanoseconds.
     (
         "suspended",
         "SELECT count(*) FROM pragma_table_info('store') WHERE name = ?1",
-        sql!("suspends"),
+        "ALTER TABLE store ADD COLUMN suspended INTEGER;",
     ),
-    ("share", "SELECT count(*) FROM sqlite_schema WHERE name = ?1", sql!("shares")),
-    ("removed_waiter", "SELECT count(*) FROM sqlite_schema WHERE name = ?1", sql!("removals")),
+    (
+        "share",
+        "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
+        include_str!("../sql/shares.sql"),
+    ),
+    (
+        "removed_waiter",
+        "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
+        include_str!("../sql/removals.sql"),
+    ),
 ];
 
 impl Tables {
@@ -108,7 +117,8 @@ impl Tables {
 
     /// Reads the store's id and state, and records a new boot.
     fn read_store(&mut self) -> Outcome<()> {
-        let (store_id, boot_id, time_ns, left) = self.db.query_row(sql!("store"), [], |row| {
+        let select = "SELECT store_id, boot_id, time_ns, grant_to - next_token + 1 FROM store";
+        let (store_id, boot_id, time_ns, left) = self.db.query_row(select, [], |row| {
             let boot_id: String = row.get(1)?;
             Ok((row.get(0)?, boot_id, row.get::<_, i64>(2)?, row.get::<_, i64>(3)?))
         })?;
@@ -144,12 +154,14 @@ impl Tables {
     }
 
     fn create(&self) -> Outcome<()> {
-        self.db.execute_batch(sql!("schema"))?;
+        self.db.execute_batch(include_str!("../sql/schema.sql"))?;
         let id = StoreId::random();
         let machine = &self.machine;
         let boot_id = machine.boot_id.as_deref().unwrap_or_default();
         let row = params![id.as_bytes(), boot_id, signed(machine.time_namespace)];
-        self.db.execute(sql!("create"), row)?;
+        let insert = "INSERT INTO store (one, store_id, boot_id, time_ns, next_token, reserved_to, grant_to) \
+            VALUES (1, ?1, ?2, ?3, 1, 0, 0)";
+        self.db.execute(insert, row)?;
         self.db.pragma_update(None, "application_id", APPLICATION_ID)?;
         self.db.pragma_update(None, "user_version", SCHEMA)?;
         Ok(())
@@ -166,7 +178,8 @@ impl Tables {
             tables.forget_silent()?;
             let machine = &tables.machine;
             let row = params![machine.boot_id, signed(machine.time_namespace)];
-            tables.execute(sql!("boot"), row)
+            let update = "UPDATE store SET boot_id = coalesce(?1, boot_id), time_ns = ?2, next_token = reserved_to + 1";
+            tables.execute(update, row)
         })
     }
 

@@ -140,7 +140,10 @@ impl Tables {
     /// Wakes this process's waiters at the front of shared names. Nobody else does when a waiter before them is stopped,
     /// or is an older program that leaves.
     pub(super) fn wake_own_fronts(&mut self, this_peer: &Peer) -> Outcome<()> {
-        let names = self.rows(sql!("share/awaited"), [this_peer.peer.as_bytes()], |row| {
+        let select = "SELECT DISTINCT lease.name \
+            FROM waiter JOIN lease ON lease.name = waiter.name \
+            WHERE waiter.peer = ?1 AND lease.taken IS NOT NULL";
+        let names = self.rows(select, [this_peer.peer.as_bytes()], |row| {
             read_name(&row.get::<_, String>(0)?)
         })?;
         for name in names {

@@ -19,6 +19,8 @@ use crate::{
     spi::Load,
 };
 
+pub(super) const DELETE_LEASE: &str = "DELETE FROM lease WHERE name = ?1";
+
 /// Who holds a name.
 pub(super) enum Held {
     Free,
@@ -95,7 +97,8 @@ impl Tables {
             self.follow_clock_back(&mut group)?;
         }
         let expired = params![group.name.as_str(), signed(self.now)];
-        group.give_up(self.rows(sql!("share/remove_expired"), expired, taken)?.iter().sum());
+        let delete = "DELETE FROM share WHERE name = ?1 AND expires_at <= ?2 RETURNING taken";
+        group.give_up(self.rows(delete, expired, taken)?.iter().sum());
         if was_set_back || group.taken != before {
             self.save_and_wake(&mut group)?;
         }
@@ -125,13 +128,14 @@ impl Tables {
     /// Ends the shares whose processes have gone. Returns the proofs of the others.
     pub(super) fn remove_dead(&mut self, group: &mut Group) -> Outcome<Vec<Proof>> {
         let (before, mut living) = (group.taken, Vec::new());
-        let texts: Vec<String> =
-            self.rows(sql!("share/proofs"), [group.name.as_str()], |row| Ok(row.get(0)?))?;
+        let select = "SELECT DISTINCT proof FROM share WHERE name = ?1 AND proof IS NOT NULL";
+        let texts: Vec<String> = self.rows(select, [group.name.as_str()], |row| Ok(row.get(0)?))?;
         for text in texts {
             let Some(proof) = read_proof(Some(&text))? else { continue };
             if proof.all_gone(&self.machine) {
                 let dead = params![group.name.as_str(), text];
-                group.give_up(self.rows(sql!("share/remove_dead"), dead, taken)?.iter().sum());
+                let delete = "DELETE FROM share WHERE name = ?1 AND proof = ?2 RETURNING taken";
+                group.give_up(self.rows(delete, dead, taken)?.iter().sum());
             } else {
                 living.push(proof);
             }
@@ -149,7 +153,9 @@ impl Tables {
             return Ok(Vec::new());
         }
         let values = params![group.name.as_str(), i64::try_from(limit).unwrap_or(i64::MAX)];
-        self.rows(sql!("share/earliest"), values, LeaseRow::read)
+        let select = "SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total \
+            FROM share WHERE name = ?1 ORDER BY token LIMIT ?2";
+        self.rows(select, values, LeaseRow::read)
     }
 
     /// The time until the first share ends, unless it is renewed.
@@ -157,7 +163,8 @@ impl Tables {
         if group.is_empty() {
             return Ok(None);
         }
-        let mut statement = self.statement(sql!("share/first_end"))?;
+        let select = "SELECT min(expires_at) FROM share WHERE name = ?1";
+        let mut statement = self.statement(select)?;
         let end: Option<i64> = statement.query_row([group.name.as_str()], |row| row.get(0))?;
         Ok(end.map(|end| Duration::from_nanos(unsigned(end).saturating_sub(self.now))))
     }
@@ -167,7 +174,9 @@ impl Tables {
             return Ok(None);
         }
         let values = params![group.name.as_str(), owner.as_bytes()];
-        Ok(self.rows(sql!("share/own"), values, LeaseRow::read)?.pop())
+        let select = "SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total \
+            FROM share WHERE name = ?1 AND owner = ?2";
+        Ok(self.rows(select, values, LeaseRow::read)?.pop())
     }
 
     /// The owner's share. One whose processes have gone ends here.
@@ -203,7 +212,9 @@ impl Tables {
             taken,
             total
         ];
-        self.execute(sql!("share/grant"), row)?;
+        let insert = "INSERT INTO share (name, owner, token, granted_at, expires_at, identity, proof, taken, total) \
+            VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)";
+        self.execute(insert, row)?;
         self.save(group)?;
         Granted::read(token, ends, ask.share)
     }
@@ -211,7 +222,7 @@ impl Tables {
     /// Counts a share that is about to be added. The first one must not revive the rows of an earlier group.
     fn count_in(&self, group: &mut Group, share: Share) -> Outcome<()> {
         if group.is_empty() {
-            self.execute(sql!("share/remove_all"), [group.name.as_str()])?;
+            self.execute("DELETE FROM share WHERE name = ?1", [group.name.as_str()])?;
         }
         let (taken, total) = columns(share);
         (group.taken, group.total) = (group.taken.saturating_add(taken), total);
@@ -262,7 +273,11 @@ impl Tables {
             Held::Alone(lease) if lease.owner == owner && !lease.broken => {
                 let mut group = Group::empty(name, lease.granted_at);
                 self.count_in(&mut group, Share::Shared)?;
-                self.execute(sql!("share/downgrade"), [name.as_str()])?;
+                let insert = "\
+                    INSERT INTO share (name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total) \
+                    SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, 1, NULL \
+                    FROM lease WHERE name = ?1";
+                self.execute(insert, [name.as_str()])?;
                 self.save(&mut group)?;
                 self.wake_front(&group)?;
                 Ok(Some(Share::Shared))
@@ -286,13 +301,16 @@ impl Tables {
             share.broken,
             share.proof.as_ref().map(write_proof)
         ];
-        self.execute(sql!("share/update"), row)
+        let update = "UPDATE share SET granted_at = ?3, expires_at = ?4, counted_from = ?5, broken = ?6, proof = ?7 \
+            WHERE name = ?1 AND token = ?2";
+        self.execute(update, row)
     }
 
     /// The caller saves the group afterwards.
     pub(super) fn remove_share(&self, group: &mut Group, share: &LeaseRow) -> Outcome<()> {
         group.give_up(share.taken);
-        self.execute(sql!("share/remove"), params![share.name.as_str(), share.token])
+        let delete = "DELETE FROM share WHERE name = ?1 AND token = ?2";
+        self.execute(delete, params![share.name.as_str(), share.token])
     }
 
     /// Saves a group that shares have left, and wakes the waiters who fit now.
@@ -311,9 +329,14 @@ impl Tables {
             group.taken,
             group.total
         ];
-        if self.statement(sql!("share/group"))?.execute(row)? == 0 {
+        // An UPDATE would not do: the trigger `lease_never_shorter` would keep the end of a share that has gone.
+        let insert = "\
+            INSERT OR REPLACE INTO lease (name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total) \
+            SELECT name, ?2, token, ?3, expires_at, broken, identity, NULL, ?4, ?5, ?6 FROM share \
+            WHERE name = ?1 ORDER BY expires_at DESC LIMIT 1";
+        if self.statement(insert)?.execute(row)? == 0 {
             group.taken = 0;
-            self.execute(sql!("free"), [group.name.as_str()])?;
+            self.execute(DELETE_LEASE, [group.name.as_str()])?;
         }
         Ok(())
     }

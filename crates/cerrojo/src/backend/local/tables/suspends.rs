@@ -34,7 +34,7 @@ impl Tables {
     /// Compares the suspend time with the tables. The caller has begun a transaction.
     pub(super) fn check_suspends(&mut self) -> Outcome<()> {
         let noted: Option<i64> =
-            self.statement(sql!("suspended"))?.query_row([], |row| row.get(0))?;
+            self.statement("SELECT suspended FROM store")?.query_row([], |row| row.get(0))?;
         let noted = noted.map(unsigned).map(Duration::from_nanos);
         let suspended = clock::suspended();
         let since = noted.map(|noted| suspended.saturating_sub(noted));
@@ -45,7 +45,7 @@ impl Tables {
         // Less than was recorded: the machine has rebooted.
         let has_rebooted = noted.is_none_or(|noted| suspended + SLACK < noted);
         if has_rebooted || !since.is_zero() {
-            self.execute(sql!("note_suspended"), [nanos(suspended)])?;
+            self.execute("UPDATE store SET suspended = ?1", [nanos(suspended)])?;
         }
         self.suspended = Some(suspended);
         Ok(())
@@ -54,9 +54,13 @@ impl Tables {
     fn extend_all(&self, since: Duration) -> Outcome<()> {
         // Grants from after the suspend come from an older version, and need no extension.
         let values = [nanos(since), signed(now())];
-        self.execute(sql!("extend_leases"), values)?;
-        self.execute(sql!("share/extend"), values)?;
-        self.execute(sql!("extend_peers"), [nanos(since)])
+        let update = "UPDATE lease SET expires_at = expires_at + ?1, counted_from = counted_from + ?1 \
+            WHERE granted_at <= ?2 - ?1";
+        self.execute(update, values)?;
+        let update = "UPDATE share SET expires_at = expires_at + ?1, counted_from = counted_from + ?1 \
+            WHERE granted_at <= ?2 - ?1";
+        self.execute(update, values)?;
+        self.execute("UPDATE peer SET alive_until = alive_until + ?1", [nanos(since)])
     }
 }
 

@@ -8,9 +8,12 @@ use rusqlite::{Connection, StatementStatus, params};
 use tempfile::TempDir;
 
 use super::{
+    grants::INSERT_LEASE,
     inspect::Seen,
+    leases::{RELEASE_UNCHANGED, RENEW_UNCHANGED, SELECT_LEASE},
     open::APPLICATION_ID,
     record::{now, signed, unsigned},
+    waiters::SELECT_QUEUE,
     *,
 };
 use crate::{
@@ -168,7 +171,7 @@ fn no_statement_is_planned_anew_for_another_value() {
         let ends = renewed.map(|renewed| renewed.ends);
         store.step(|tables| tables.release(&job(), owner, ends));
     }
-    for text in [sql!("grant"), sql!("renew"), sql!("release"), sql!("lease"), sql!("queue")] {
+    for text in [INSERT_LEASE, RENEW_UNCHANGED, RELEASE_UNCHANGED, SELECT_LEASE, SELECT_QUEUE] {
         let statement = store.tables.statement(text).unwrap();
         assert!(statement.get_status(StatementStatus::Run) >= 3, "{text}");
         assert_eq!(statement.get_status(StatementStatus::RePrepare), 0, "{text}");
@@ -255,7 +258,7 @@ fn a_store_of_the_first_release_keeps_its_leases_and_goes_on_above_its_tokens() 
     let folder = tempfile::tempdir().unwrap();
     let (path, machine) = (folder.path().join("locks.db"), Machine::this().unwrap());
     let db = Connection::open(&path).unwrap();
-    db.execute_batch(sql!("schema")).unwrap();
+    db.execute_batch(include_str!("../sql/schema.sql")).unwrap();
     let text = "INSERT INTO store VALUES (1, ?1, ?2, ?3, 8, 16384, 16384)";
     let row = params![[7_u8; 16], machine.boot_id, signed(machine.time_namespace)];
     db.execute(text, row).unwrap();

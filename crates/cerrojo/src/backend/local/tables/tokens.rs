@@ -25,12 +25,13 @@ pub(super) fn are_low(left: i64) -> bool {
 impl Tables {
     /// The next token. None is left when the clock has passed the mark: then the mark is moved up after the batch.
     pub(super) fn take_token(&mut self) -> Outcome<i64> {
-        let (next, last): (i64, i64) =
-            self.statement(sql!("tokens"))?.query_row([], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        let (next, last): (i64, i64) = self
+            .statement("SELECT next_token, grant_to FROM store")?
+            .query_row([], |row| Ok((row.get(0)?, row.get(1)?)))?;
         let token = next.max(signed(clock_micros()));
         self.tokens_low |= are_low(last.saturating_sub(token));
         let next = token.checked_add(1).filter(|_| token <= last).ok_or(LocalError::NoTokens)?;
-        self.execute(sql!("take_token"), [next])?;
+        self.execute("UPDATE store SET next_token = ?1", [next])?;
         Ok(token)
     }
 
@@ -43,8 +44,9 @@ impl Tables {
             return Ok(());
         }
         let ahead = signed(clock_micros() + RESERVE_MICROS);
-        self.synced(|tables| tables.execute(sql!("reserve"), params![RESERVE, ahead]))?;
-        self.execute(sql!("reserved"), [])?;
+        let update = "UPDATE store SET reserved_to = max(next_token + ?1, ?2)";
+        self.synced(|tables| tables.execute(update, params![RESERVE, ahead]))?;
+        self.execute("UPDATE store SET grant_to = reserved_to", [])?;
         self.tokens_low = false;
         Ok(())
     }

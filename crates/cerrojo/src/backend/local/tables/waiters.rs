@@ -19,6 +19,13 @@ use crate::{
     spi::note::Note,
 };
 
+pub(super) const DELETE_WAITER: &str = "DELETE FROM waiter WHERE owner = ?1";
+const DELETE_WAITERS_OF_PEER: &str = "DELETE FROM waiter WHERE peer = ?1 \
+    RETURNING name";
+pub(super) const SELECT_QUEUE: &str = "SELECT waiter.owner, waiter.peer, peer.alive_until, peer.proof, waiter.share \
+    FROM waiter LEFT JOIN peer ON peer.id = waiter.peer WHERE waiter.name = ?1 \
+    ORDER BY waiter.place";
+
 /// How long a heartbeat is valid. A stopped process at the head of a queue delays the others for so long.
 const HEARTBEAT_TTL: Duration = Duration::from_secs(2);
 /// After so long without a heartbeat, the waiters of a process join again at the back.
@@ -59,14 +66,18 @@ impl Tables {
         let alive_until = Instant::from_nanos(self.now) + HEARTBEAT_TTL;
         let row =
             params![this_peer.peer.as_bytes(), this_peer.proof, signed(alive_until.as_nanos())];
-        self.execute(sql!("heartbeat"), row)
+        let insert = "INSERT INTO peer (id, proof, alive_until) VALUES (?1, ?2, ?3) \
+            ON CONFLICT (id) DO UPDATE SET alive_until = excluded.alive_until";
+        self.execute(insert, row)
     }
 
     /// Takes the places of a process that was silent for too long. Fails if an operator has removed this waiter.
     pub(super) fn check_standing(&self, this_peer: &Peer, waiter: Option<OwnerId>) -> Outcome<()> {
         let (peer, owner) = (this_peer.peer.as_bytes(), waiter.as_ref().map(OwnerId::as_bytes));
+        let select = "SELECT (SELECT alive_until FROM peer WHERE id = ?1), EXISTS (SELECT 1 \
+            FROM removed_waiter WHERE owner = ?2)";
         let (alive_until, is_removed): (Option<i64>, bool) = self
-            .statement(sql!("standing"))?
+            .statement(select)?
             .query_row(params![peer, owner], |row| Ok((row.get(0)?, row.get(1)?)))?;
         if is_removed {
             return Err(LocalError::WaiterRemoved);
@@ -75,7 +86,7 @@ impl Tables {
             .map(|until| Instant::from_nanos(self.now).since(Instant::from_nanos(unsigned(until))));
         if silence.is_some_and(|silence| silence + HEARTBEAT_TTL >= PLACE_TTL) {
             // They have been passed over, so nobody needs a wake-up.
-            self.rows(sql!("forget_waiters"), [peer], |_| Ok(()))?;
+            self.rows(DELETE_WAITERS_OF_PEER, [peer], |_| Ok(()))?;
         }
         Ok(())
     }
@@ -89,7 +100,10 @@ impl Tables {
         // Thousands of waiters may have one lock, or one holder.
         let (mut waiting, mut free, mut proofs) =
             (Waiting::default(), HashSet::new(), HashSet::new());
-        self.rows(sql!("waiting"), params![this_peer.peer.as_bytes(), now], |row| {
+        let select = "SELECT waiter.owner, waiter.name, lease.expires_at, lease.proof FROM waiter \
+            LEFT JOIN lease ON lease.name = waiter.name AND lease.granted_at <= ?2 \
+            WHERE waiter.peer = ?1";
+        self.rows(select, params![this_peer.peer.as_bytes(), now], |row| {
             waiting.owners.insert(OwnerId::from_bytes(row.get(0)?));
             if row.get::<_, Option<i64>>(2)?.is_none_or(|expires_at| expires_at <= now) {
                 free.insert(row.get::<_, String>(1)?);
@@ -153,8 +167,9 @@ impl Tables {
 
     /// Of an earlier release's waiter the tables have only the pid.
     fn waiter_info(&self, waiter: &QueueRow) -> Outcome<WaiterInfo> {
+        let select = "SELECT identity, since FROM waiter WHERE owner = ?1";
         let (note, since): (Option<String>, Option<i64>) = self
-            .statement(sql!("waiter"))?
+            .statement(select)?
             .query_row([waiter.owner.as_bytes()], |row| Ok((row.get(0)?, row.get(1)?)))?;
         let pid = read_proof(waiter.proof.as_deref())?.as_ref().and_then(Proof::first_pid);
         let note = note.and_then(|note| Note::read(note.as_bytes()));
@@ -179,14 +194,17 @@ impl Tables {
         let info = self.waiter_info(&waiter)?;
         self.leave(name, waiter.owner)?;
         self.forget_removal(waiter.owner)?;
-        self.execute(sql!("note_removal"), [waiter.owner.as_bytes(), waiter.peer.as_bytes()])?;
+        let insert = "INSERT OR REPLACE INTO removed_waiter (owner, peer) VALUES (?1, ?2)";
+        self.execute(insert, [waiter.owner.as_bytes(), waiter.peer.as_bytes()])?;
         self.wake(name, &waiter);
         Ok(Some(info))
     }
 
     /// Also forgets the removals that processes have not seen before their end.
     pub(crate) fn forget_removal(&self, owner: OwnerId) -> Outcome<()> {
-        self.execute(sql!("forget_removal"), [owner.as_bytes()])
+        let delete = "DELETE FROM removed_waiter WHERE owner = ?1 OR peer NOT IN (SELECT id \
+            FROM peer)";
+        self.execute(delete, [owner.as_bytes()])
     }
 
     /// The queue up to its first waiter with a recent heartbeat. A lock server may have thousands behind that one.
@@ -200,7 +218,7 @@ impl Tables {
         name: &LockName,
         is_last: &mut dyn FnMut(&QueueRow) -> Outcome<bool>,
     ) -> Outcome<Vec<QueueRow>> {
-        let mut statement = self.statement(sql!("queue"))?;
+        let mut statement = self.statement(SELECT_QUEUE)?;
         let (mut rows, mut queue) = (statement.query([name.as_str()])?, Vec::new());
         while let Some(row) = rows.next()? {
             let alive_until = unsigned(row.get::<_, Option<i64>>(2)?.unwrap_or(0));
@@ -234,8 +252,8 @@ impl Tables {
     /// Removes a process and its waiters; says for which names it waited.
     fn remove_peer(&mut self, peer: PeerId) -> Outcome<Vec<String>> {
         self.effects.gone.push(peer);
-        self.statement(sql!("forget_peer"))?.execute([peer.as_bytes()])?;
-        self.rows(sql!("forget_waiters"), [peer.as_bytes()], |row| Ok(row.get(0)?))
+        self.statement("DELETE FROM peer WHERE id = ?1")?.execute([peer.as_bytes()])?;
+        self.rows(DELETE_WAITERS_OF_PEER, [peer.as_bytes()], |row| Ok(row.get(0)?))
     }
 
     pub(super) fn gone_peers(&self) -> Outcome<Vec<PeerId>> {
@@ -250,7 +268,7 @@ impl Tables {
     }
 
     fn peers(&self, wanted: impl Fn(u64, Option<Proof>) -> bool) -> Outcome<Vec<PeerId>> {
-        let found = self.rows(sql!("peers"), [], |row| {
+        let found = self.rows("SELECT id, alive_until, proof FROM peer", [], |row| {
             let is_wanted = wanted(unsigned(row.get(1)?), read_proof(read_text(row, 2)?)?);
             Ok(is_wanted.then(|| row.get(0).map(PeerId::from_bytes)).transpose()?)
         });

@@ -1,1 +1,0 @@
-UPDATE lease SET broken = 1 WHERE name = ?1

@@ -1,1 +1,0 @@
-UPDATE peer SET alive_until = alive_until + ?1

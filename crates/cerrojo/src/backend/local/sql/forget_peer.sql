@@ -1,1 +1,0 @@
-DELETE FROM peer WHERE id = ?1

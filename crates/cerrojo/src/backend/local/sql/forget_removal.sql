@@ -1,1 +1,0 @@
-DELETE FROM removed_waiter WHERE owner = ?1 OR peer NOT IN (SELECT id FROM peer)

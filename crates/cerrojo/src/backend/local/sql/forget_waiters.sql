@@ -1,1 +1,0 @@
-DELETE FROM waiter WHERE peer = ?1 RETURNING name

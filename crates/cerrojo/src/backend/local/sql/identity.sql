@@ -1,1 +1,0 @@
-UPDATE lease SET identity = ?3 WHERE name = ?1 AND token = ?2

@@ -1,1 +1,0 @@
-INSERT INTO waiter (name, owner, peer, share, identity, since) VALUES (?1, ?2, ?3, ?4, ?5, ?6) ON CONFLICT (owner) DO UPDATE SET peer = excluded.peer, share = excluded.share WHERE peer <> excluded.peer OR share IS NOT excluded.share

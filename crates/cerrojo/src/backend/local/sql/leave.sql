@@ -1,1 +1,0 @@
-DELETE FROM waiter WHERE owner = ?1

@@ -1,1 +1,0 @@
-UPDATE store SET suspended = ?1

@@ -1,1 +1,0 @@
-SELECT id, alive_until, proof FROM peer

@@ -1,1 +1,0 @@
-UPDATE store SET grant_to = reserved_to

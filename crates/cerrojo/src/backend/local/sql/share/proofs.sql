@@ -1,1 +1,0 @@
-SELECT DISTINCT proof FROM share WHERE name = ?1 AND proof IS NOT NULL

@@ -1,1 +1,0 @@
-DELETE FROM share WHERE name = ?1

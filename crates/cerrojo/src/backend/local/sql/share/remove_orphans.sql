@@ -1,1 +1,0 @@
-DELETE FROM share WHERE name NOT IN (SELECT name FROM lease WHERE taken IS NOT NULL)

@@ -1,1 +1,0 @@
-SELECT suspended FROM store

@@ -1,1 +1,0 @@
-UPDATE store SET next_token = ?1

@@ -1,1 +1,0 @@
-SELECT next_token, grant_to FROM store

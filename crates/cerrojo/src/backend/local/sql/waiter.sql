@@ -1,1 +1,0 @@
-SELECT identity, since FROM waiter WHERE owner = ?1
