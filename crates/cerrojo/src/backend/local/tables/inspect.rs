@@ -111,7 +111,7 @@ impl Tables {
             lease.broken = true;
             match (&mut group, when) {
                 (None, Break::AtExpiry) => {
-                    self.execute("UPDATE lease SET broken = 1 WHERE name = ?1", [name.as_str()])?
+                    self.execute("UPDATE lease SET broken = 1 WHERE name = ?1", [name.as_str()])?;
                 }
                 (None, Break::Now) => self.free(name)?,
                 (Some(_), Break::AtExpiry) => self.update_share(&lease)?,
@@ -133,8 +133,8 @@ impl Tables {
     /// Removes leases that have ended and processes that are gone.
     pub(crate) fn prune(&mut self) -> Outcome<u64> {
         let (shares, mut removed) = (self.count_shares()?, 0);
-        let delete = "DELETE FROM share WHERE name NOT IN (SELECT name FROM lease \
-            WHERE taken IS NOT NULL)";
+        let delete =
+            "DELETE FROM share WHERE name NOT IN (SELECT name FROM lease WHERE taken IS NOT NULL)";
         self.run(delete)?;
         for record in self.records()? {
             if !record.share.is_exclusive() {

@@ -17,8 +17,8 @@ use crate::{
 
 pub(super) const RENEW_UNCHANGED: &str = "UPDATE lease SET counted_from = ?3, expires_at = ?4 \
     WHERE name = ?1 AND owner = ?2 AND expires_at = ?5 AND broken = 0 AND granted_at <= ?3 AND (proof IS NULL OR proof = ?6)";
-pub(super) const RELEASE_UNCHANGED: &str = "DELETE FROM lease \
-    WHERE name = ?1 AND owner = ?2 AND expires_at = ?3";
+pub(super) const RELEASE_UNCHANGED: &str =
+    "DELETE FROM lease WHERE name = ?1 AND owner = ?2 AND expires_at = ?3";
 pub(super) const SELECT_LEASE: &str = "\
     SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total \
     FROM lease WHERE name = ?1";

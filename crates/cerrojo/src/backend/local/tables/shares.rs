@@ -273,8 +273,8 @@ impl Tables {
             Held::Alone(lease) if lease.owner == owner && !lease.broken => {
                 let mut group = Group::empty(name, lease.granted_at);
                 self.count_in(&mut group, Share::Shared)?;
-                let insert = "\
-                    INSERT INTO share (name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total) \
+                let insert = "INSERT INTO share \
+                    (name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total) \
                     SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, 1, NULL \
                     FROM lease WHERE name = ?1";
                 self.execute(insert, [name.as_str()])?;
@@ -330,8 +330,8 @@ impl Tables {
             group.total
         ];
         // An UPDATE would not do: the trigger `lease_never_shorter` would keep the end of a share that has gone.
-        let insert = "\
-            INSERT OR REPLACE INTO lease (name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total) \
+        let insert = "INSERT OR REPLACE INTO lease \
+            (name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total) \
             SELECT name, ?2, token, ?3, expires_at, broken, identity, NULL, ?4, ?5, ?6 FROM share \
             WHERE name = ?1 ORDER BY expires_at DESC LIMIT 1";
         if self.statement(insert)?.execute(row)? == 0 {

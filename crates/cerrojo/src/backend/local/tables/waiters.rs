@@ -20,8 +20,7 @@ use crate::{
 };
 
 pub(super) const DELETE_WAITER: &str = "DELETE FROM waiter WHERE owner = ?1";
-const DELETE_WAITERS_OF_PEER: &str = "DELETE FROM waiter WHERE peer = ?1 \
-    RETURNING name";
+const DELETE_WAITERS_OF_PEER: &str = "DELETE FROM waiter WHERE peer = ?1 RETURNING name";
 pub(super) const SELECT_QUEUE: &str = "SELECT waiter.owner, waiter.peer, peer.alive_until, peer.proof, waiter.share \
     FROM waiter LEFT JOIN peer ON peer.id = waiter.peer WHERE waiter.name = ?1 \
     ORDER BY waiter.place";
@@ -74,8 +73,8 @@ impl Tables {
     /// Takes the places of a process that was silent for too long. Fails if an operator has removed this waiter.
     pub(super) fn check_standing(&self, this_peer: &Peer, waiter: Option<OwnerId>) -> Outcome<()> {
         let (peer, owner) = (this_peer.peer.as_bytes(), waiter.as_ref().map(OwnerId::as_bytes));
-        let select = "SELECT (SELECT alive_until FROM peer WHERE id = ?1), EXISTS (SELECT 1 \
-            FROM removed_waiter WHERE owner = ?2)";
+        let select = "SELECT (SELECT alive_until FROM peer WHERE id = ?1), \
+            EXISTS (SELECT 1 FROM removed_waiter WHERE owner = ?2)";
         let (alive_until, is_removed): (Option<i64>, bool) = self
             .statement(select)?
             .query_row(params![peer, owner], |row| Ok((row.get(0)?, row.get(1)?)))?;
@@ -202,8 +201,8 @@ impl Tables {
 
     /// Also forgets the removals that processes have not seen before their end.
     pub(crate) fn forget_removal(&self, owner: OwnerId) -> Outcome<()> {
-        let delete = "DELETE FROM removed_waiter WHERE owner = ?1 OR peer NOT IN (SELECT id \
-            FROM peer)";
+        let delete =
+            "DELETE FROM removed_waiter WHERE owner = ?1 OR peer NOT IN (SELECT id FROM peer)";
         self.execute(delete, [owner.as_bytes()])
     }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::backend::local::error::LocalError;
 
 const OLD_GRANT: &str = "INSERT OR REPLACE INTO lease (name, owner, token, granted_at, expires_at, broken, identity, proof) \
-     VALUES ('job', randomblob(16), 1, 1, 2, 0, '{}', NULL)";
+     VALUES ('job', zeroblob(16), 1, 1, 2, 0, '{}', NULL)";
 const OLD_BREAK: &str = "UPDATE lease SET broken = 1 WHERE name = 'job'";
 const OLD_FREE: &str = "DELETE FROM lease WHERE name = 'job'";
 
