@@ -7,7 +7,7 @@ use libtest_mimic::Trial;
 
 use super::{
     listening::{WARNING, enters, on_a_thread, until_hearing, until_warned},
-    site::{Looks, Site, connect, waiter},
+    site::{Observer, Site, connect, waiter},
 };
 use crate::server::{Locks, ROLE, Shared};
 
@@ -146,7 +146,7 @@ async fn nothing_stays(site: Site) -> Outcome {
     let wanted = "0 prepared, 0 cursors, 0 advisory locks, 0 channels, 0 temporary, set: ";
     let url = pool.bouncer.url(ROLE, "app");
     // Waits until the client has found out that no notifications arrive.
-    let stranger = Looks::new(url);
+    let stranger = Observer::new(url);
     let left = LEFT.replace("{POOLERS}", POOLERS);
     until(wanted, async || Ok(stranger.ask(&left).await? == wanted)).await?;
     assert_eq!(pool.site.connections().await?, 1);

@@ -251,7 +251,7 @@ fn is_final(error: &Error) -> bool {
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// Reads the database over one connection: a `psql` for each query would keep a small machine busy.
-struct Observer {
+pub(crate) struct Observer {
     url: String,
     client: Mutex<Option<Client>>,
 }
