@@ -16,7 +16,6 @@
 //! * The queues are in the store, so a lost wake-up costs [`TICK`] at most.
 
 mod backend;
-mod builder;
 mod client;
 mod config;
 mod database;
@@ -24,8 +23,6 @@ mod error;
 mod folder;
 mod lease;
 mod listener;
-mod machine;
-mod maintenance;
 mod process;
 mod queue;
 mod sockets;
@@ -35,6 +32,6 @@ mod thread;
 mod worker;
 
 pub use backend::Local;
-pub use builder::Builder;
+pub use config::Builder;
 pub use lease::LocalLease;
 pub use listener::TICK;

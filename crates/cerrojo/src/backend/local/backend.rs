@@ -15,7 +15,7 @@ use super::{
     folder::Folder,
     lease::{LocalLease, Sent},
     listener::{Waiter, Waiters},
-    machine::Machine,
+    process::Machine,
     sockets::Sockets,
     tables::{AcquireStep, Conflict, Ended, Granted, Tables, nanos},
     worker::Worker,
@@ -146,6 +146,32 @@ impl Local {
         drop(entry);
         drop(Box::pin(self.holder(request.name())).await);
         Ok(Attempt::Held(held).into())
+    }
+
+    async fn earliest_holders(&self, name: &LockName, limit: usize) -> Result<Vec<HolderInfo>> {
+        let name = name.clone();
+        self.inner.call(move |tables| tables.holders(&name, limit)).await
+    }
+
+    /// Breaks one holder or all, and returns the earliest. It names the grants that it has read, so it hits no later one.
+    async fn break_holders(
+        &self,
+        name: &LockName,
+        holder: Option<String>,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let asked = name.clone();
+        let mut seen =
+            self.inner.call(move |tables| tables.grants(&asked, holder.as_deref())).await?;
+        let mut earliest = None;
+        while !seen.is_empty() {
+            let asked = name.clone();
+            let broken = self.inner.call(move |tables| tables.break_grants(&asked, &seen, when));
+            let broken = broken.await?;
+            earliest = earliest.into_iter().chain(broken.earliest).min_by_key(|held| held.token);
+            seen = broken.renewed;
+        }
+        Ok(earliest)
     }
 }
 
@@ -380,33 +406,5 @@ impl Inspect for Local {
 
     async fn prune(&self) -> Result<u64> {
         self.inner.call(Tables::prune).await
-    }
-}
-
-impl Local {
-    async fn earliest_holders(&self, name: &LockName, limit: usize) -> Result<Vec<HolderInfo>> {
-        let name = name.clone();
-        self.inner.call(move |tables| tables.holders(&name, limit)).await
-    }
-
-    /// Breaks one holder or all, and returns the earliest. It names the grants that it has read, so it hits no later one.
-    async fn break_holders(
-        &self,
-        name: &LockName,
-        holder: Option<String>,
-        when: Break,
-    ) -> Result<Option<HolderInfo>> {
-        let asked = name.clone();
-        let mut seen =
-            self.inner.call(move |tables| tables.grants(&asked, holder.as_deref())).await?;
-        let mut earliest = None;
-        while !seen.is_empty() {
-            let asked = name.clone();
-            let broken = self.inner.call(move |tables| tables.break_grants(&asked, &seen, when));
-            let broken = broken.await?;
-            earliest = earliest.into_iter().chain(broken.earliest).min_by_key(|held| held.token);
-            seen = broken.renewed;
-        }
-        Ok(earliest)
     }
 }

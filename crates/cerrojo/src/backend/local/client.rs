@@ -6,8 +6,7 @@ use super::{
     error::LocalError,
     folder::Folder,
     listener::Waiters,
-    machine::Machine,
-    process::Proof,
+    process::{Machine, Proof},
     tables::{AcquireStep, Ended, Tables, nanos, write_identity, write_proof},
     worker::Worker,
 };

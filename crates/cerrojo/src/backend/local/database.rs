@@ -12,9 +12,8 @@ use rusqlite::{Connection, OpenFlags};
 
 use super::{
     error::{LocalError, Outcome},
-    folder::{FileId, Files, Folder},
-    machine::Machine,
-    maintenance::{self, Maintenance},
+    folder::{FileId, Files, Folder, Maintenance, TOUCH},
+    process::Machine,
     queue::{BatchOutcome, Completion, Job, Queue},
     sockets::{PeerId, Sockets, Waker},
     spin::Spin,
@@ -102,7 +101,7 @@ impl Database {
     /// Waits for requests, and maintains the files meanwhile. False: the store is closed.
     fn wait(&mut self, queue: &mut Queue) -> bool {
         while !queue.poll() {
-            match queue.wait(maintenance::TOUCH) {
+            match queue.wait(TOUCH) {
                 Ok(()) => {}
                 Err(RecvTimeoutError::Timeout) => self.maintenance.run_due(&self.folder),
                 Err(RecvTimeoutError::Disconnected) => return false,

@@ -1,19 +1,24 @@
-//! The store's folder: made private, and refused where a lock file cannot be trusted.
+//! The store's folder: private, on a local disk, protected from cleaners of temporary files, and with disk space reserved for
+//! renewals.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, Permissions},
     io,
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use rustix::{
-    fs::{AtFlags, CWD, FallocateFlags, Timespec, Timestamps, UTIME_NOW, fallocate, utimensat},
+    fs::{
+        AtFlags, CWD, FallocateFlags, FlockOperation, Timespec, Timestamps, UTIME_NOW, fallocate,
+        flock, utimensat,
+    },
     io::Errno,
 };
 
 use super::error::LocalError;
-use crate::runtime::files::sync_folder;
+use crate::{clock::Instant, runtime::files::sync_folder};
 
 /// The files of a store.
 const DATABASE: &str = "locks.db";
@@ -137,7 +142,7 @@ impl Folder {
 
     /// Reserves as much space for the write-ahead log as possible. SQLite has no locks on that file, so it may be
     /// opened.
-    pub(super) fn reserve_log(&self) {
+    fn reserve_log(&self) {
         let Ok(log) = OpenOptions::new().write(true).open(self.0.join(LOG)) else {
             return;
         };
@@ -158,7 +163,7 @@ impl Folder {
     }
 
     /// Updates the timestamps of all files, by name: opening them would drop SQLite's locks.
-    pub(super) fn touch(&self) {
+    fn touch(&self) {
         let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
         let now = Timestamps { last_access: now, last_modification: now };
         for name in ["", DATABASE, LOG, INDEX, TURN, WAKE] {
@@ -169,7 +174,7 @@ impl Folder {
     }
 
     /// The folder itself.
-    pub(super) fn open(&self) -> Result<File, LocalError> {
+    fn open(&self) -> Result<File, LocalError> {
         let path = self.0.clone();
         File::open(&path).map_err(LocalError::io("open", &path))
     }
@@ -266,6 +271,45 @@ fn check_filesystem(path: &Path) -> Result<(), LocalError> {
 
 fn shared_filesystem(magic: u64) -> Option<&'static str> {
     SHARED_FILESYSTEMS.iter().find(|(number, _)| *number == magic).map(|(_, name)| *name)
+}
+
+/// How often the timestamps are updated. Cleaners of temporary folders count in days.
+pub(super) const TOUCH: Duration = Duration::from_secs(60 * 60);
+/// How often a busy store reserves the log's space again: truncating the log frees it.
+const RESERVE: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(super) struct Maintenance {
+    /// With a shared lock, which systemd-tmpfiles heeds.
+    folder: File,
+    reserve_at: Instant,
+    touch_at: Instant,
+}
+
+impl Maintenance {
+    /// The caller has the turn.
+    pub(super) fn begin(folder: &Folder) -> Result<Self, LocalError> {
+        let now = Instant::now();
+        let mut maintenance = Self { folder: folder.open()?, reserve_at: now, touch_at: now };
+        maintenance.run_due(folder);
+        Ok(maintenance)
+    }
+
+    /// Runs the tasks that are due.
+    pub(super) fn run_due(&mut self, folder: &Folder) {
+        let now = Instant::now();
+        if now >= self.reserve_at {
+            folder.reserve_log();
+            self.reserve_at = now + RESERVE;
+        }
+        if now >= self.touch_at {
+            // Fails while a cleaner holds the lock. The next round tries again.
+            let locked = flock(&self.folder, FlockOperation::NonBlockingLockShared);
+            tell!(trace, ?locked, "locking the folder against temporary-file cleaners");
+            folder.touch();
+            self.touch_at = now + TOUCH;
+        }
+    }
 }
 
 #[cfg(test)]

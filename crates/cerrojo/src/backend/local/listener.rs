@@ -19,8 +19,7 @@ use tokio::sync::Notify;
 
 use super::{
     error::LocalError,
-    machine::Machine,
-    process::{Liveness, Process, Proof},
+    process::{Liveness, Machine, Process, Proof},
     sockets::{OWNERS_MAX, PeerId, Sockets},
     tables::{Peer, Tables, Waiting, write_proof},
     thread::Thread,

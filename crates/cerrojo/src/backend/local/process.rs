@@ -1,6 +1,15 @@
-//! Proof that a process has ended. Without proof it counts as alive.
+//! Proof that a process has ended, and the boot and namespaces within which such a proof holds. Without proof a process counts as
+//! alive.
+//!
+//! A lease lists the processes that hold it. A guard binds the lease to its process, `resume` adds a process, and `detach` takes
+//! one off. `cerrojo run` binds it to its runner, its guardian and the command's process group. The lease ends early only if all
+//! of them are certainly dead, and no renewal brings it back.
 
-use std::{fs, os::fd::OwnedFd};
+use std::{
+    fs,
+    os::{fd::OwnedFd, unix::fs::MetadataExt},
+    path::Path,
+};
 
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -9,7 +18,7 @@ use rustix::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::machine::Machine;
+use super::error::LocalError;
 use crate::spi::BoundTo;
 
 /// No pid namespace has this number, so nobody can prove that the processes of such a proof are gone.
@@ -157,6 +166,36 @@ fn start_of(pid: i32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, after_name) = stat.rsplit_once(')')?;
     after_name.split_ascii_whitespace().nth(19)?.parse().ok()
+}
+
+/// Two processes can compare clocks and process ids only if these are equal.
+#[derive(Clone, Debug)]
+pub(super) struct Machine {
+    /// Changes with each boot, and may be another one in each container. None where /proc shows processes only: then any boot may be another one.
+    pub(super) boot_id: Option<String>,
+    /// `CLOCK_BOOTTIME` has an offset for each time namespace.
+    pub(super) time_namespace: u64,
+    /// Process ids mean something only within it.
+    pub(super) pid_namespace: u64,
+}
+
+impl Machine {
+    pub(super) fn this() -> Result<Self, LocalError> {
+        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
+        Ok(Self {
+            boot_id: boot_id.map(|id| id.trim().to_owned()),
+            // Kernels without time namespaces have the one.
+            time_namespace: inode("/proc/self/ns/time").unwrap_or(0),
+            pid_namespace: inode("/proc/self/ns/pid")?,
+        })
+    }
+}
+
+fn inode(path: &str) -> Result<u64, LocalError> {
+    let metadata = fs::metadata(Path::new(path));
+    metadata
+        .map(|metadata| metadata.ino())
+        .map_err(LocalError::io("read the metadata of", Path::new(path)))
 }
 
 #[cfg(test)]

@@ -8,8 +8,6 @@ mod open;
 mod order;
 mod record;
 mod shares;
-mod steps;
-mod suspends;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -17,6 +15,5 @@ mod waiters;
 
 pub(super) use batch::Tables;
 pub(super) use grants::Conflict;
-pub(super) use record::{nanos, write_identity, write_proof};
-pub(super) use steps::{AcquireStep, Ended, Granted};
-pub(super) use waiters::{Peer, Waiting};
+pub(super) use record::{AcquireStep, Ended, Granted, Peer, nanos, write_identity, write_proof};
+pub(super) use waiters::Waiting;

@@ -11,7 +11,7 @@ use super::{
     database::Database,
     error::{LocalError, Outcome},
     folder::Folder,
-    machine::Machine,
+    process::Machine,
     queue::{self, BatchOutcome, Job, QueueSender, QueuedJob},
     sockets::Sockets,
     spin::Spin,

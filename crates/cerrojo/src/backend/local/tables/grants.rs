@@ -6,9 +6,8 @@ use rusqlite::params;
 
 use super::{
     Tables,
-    record::{LeaseRow, signed},
+    record::{AcquireStep, Granted, LeaseRow, signed},
     shares::{Group, Held},
-    steps::{AcquireStep, Granted},
     waiters::DELETE_WAITER,
 };
 use crate::{

@@ -4,14 +4,17 @@ use rusqlite::{OptionalExtension, params};
 
 use super::{
     Tables,
-    record::{LeaseRow, read_proof, signed, unsigned, write_proof},
+    record::{Ended, Granted, LeaseRow, read_proof, signed, unsigned, write_proof},
     shares::{Group, Held},
-    steps::{Ended, Granted},
     waiters::DELETE_WAITER,
 };
 use crate::{
     LockName, OwnerId, Share,
-    backend::local::{error::Outcome, machine::Machine, process::Proof, sockets::PeerId},
+    backend::local::{
+        error::Outcome,
+        process::{Machine, Proof},
+        sockets::PeerId,
+    },
     spi::Load,
 };
 

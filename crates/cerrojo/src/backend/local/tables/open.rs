@@ -8,7 +8,7 @@ use crate::{
     backend::local::{
         error::{LocalError, Outcome},
         folder::LOG_ROOM,
-        machine::Machine,
+        process::Machine,
     },
 };
 

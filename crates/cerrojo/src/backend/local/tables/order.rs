@@ -5,14 +5,16 @@
 
 use super::{
     Tables,
-    record::{read_name, read_proof},
+    record::{AcquireStep, Peer, read_name, read_proof},
     shares::{Group, Held},
-    steps::AcquireStep,
-    waiters::{Peer, QueueRow},
+    waiters::QueueRow,
 };
 use crate::{
     LockName, Share,
-    backend::local::{error::Outcome, machine::Machine, process::Proof},
+    backend::local::{
+        error::Outcome,
+        process::{Machine, Proof},
+    },
     spi::{Admission, Load},
 };
 

@@ -1,6 +1,6 @@
-//! Rows as values, and values as rows.
+//! The values that go into and come out of the tables: rows, and the parameters and results of steps.
 
-use std::{sync::Arc, time::Duration};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use rusqlite::Row;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,7 @@ use crate::{
     backend::local::{
         error::{LocalError, Outcome},
         process::Proof,
+        sockets::PeerId,
     },
     clock::Instant,
     spi::note::Note,
@@ -148,4 +149,51 @@ pub(super) fn signed(number: u64) -> i64 {
 
 pub(super) fn unsigned(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
+}
+
+/// The parameters of an acquire.
+#[derive(Clone, Debug)]
+pub(crate) struct AcquireStep {
+    pub(crate) name: LockName,
+    pub(crate) owner: OwnerId,
+    pub(crate) share: Share,
+    pub(crate) ttl_ns: u64,
+    pub(crate) identity: Arc<str>,
+    pub(crate) proof: Option<Arc<str>>,
+    /// The waiting process, if the request waits.
+    pub(crate) queued: Option<Peer>,
+}
+
+/// A process with waiters.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) peer: PeerId,
+    pub(crate) proof: Option<Arc<str>>,
+}
+
+/// A granted lease.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Granted {
+    pub(crate) token: NonZeroU64,
+    /// When it ends. Each renewal raises it, so it tells one state of the lease from another.
+    pub(crate) ends: u64,
+    pub(crate) share: Share,
+}
+
+/// The result of a release that names the end that it has read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Ended {
+    Done,
+    /// The lease was renewed since, and now has this end.
+    Renewed(u64),
+    /// The lease that was meant has gone.
+    Gone,
+}
+
+impl Granted {
+    pub(super) fn read(token: i64, ends: u64, share: Share) -> Outcome<Self> {
+        let number = u64::try_from(token).ok().and_then(NonZeroU64::new);
+        let token = number.ok_or_else(|| LocalError::LeaseRow(format!("token {token}")))?;
+        Ok(Self { token, ends, share })
+    }
 }

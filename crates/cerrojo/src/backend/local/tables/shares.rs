@@ -10,8 +10,7 @@ use rusqlite::{Row, params};
 
 use super::{
     Tables,
-    record::{LeaseRow, read_proof, signed, unsigned, write_proof},
-    steps::{AcquireStep, Ended, Granted},
+    record::{AcquireStep, Ended, Granted, LeaseRow, read_proof, signed, unsigned, write_proof},
 };
 use crate::{
     LockName, OwnerId, Share,

@@ -18,7 +18,11 @@ use super::{
 };
 use crate::{
     Identity, LockName, OwnerId, Share, StoreId, Ttl,
-    backend::local::{error::Outcome, machine::Machine, process::Proof, sockets::PeerId},
+    backend::local::{
+        error::Outcome,
+        process::{Machine, Proof},
+        sockets::PeerId,
+    },
     spi::{BoundTo, Break},
 };
 

@@ -1,12 +1,12 @@
 //! The queues of waiters, one for each name.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, time::Duration};
 
 use rusqlite::params;
 
 use super::{
     Tables,
-    record::{read_name, read_proof, read_share, read_text, signed, unsigned},
+    record::{Peer, read_name, read_proof, read_share, read_text, signed, unsigned},
 };
 use crate::{
     Identity, LockName, OwnerId, Share, WaiterInfo,
@@ -29,13 +29,6 @@ pub(super) const SELECT_QUEUE: &str = "SELECT waiter.owner, waiter.peer, peer.al
 const HEARTBEAT_TTL: Duration = Duration::from_secs(2);
 /// After so long without a heartbeat, the waiters of a process join again at the back.
 const PLACE_TTL: Duration = Duration::from_secs(6);
-
-/// A process with waiters.
-#[derive(Clone, Debug)]
-pub(crate) struct Peer {
-    pub(crate) peer: PeerId,
-    pub(crate) proof: Option<Arc<str>>,
-}
 
 /// One row of a queue.
 #[derive(Clone)]
