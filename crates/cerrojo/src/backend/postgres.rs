@@ -13,27 +13,24 @@
 //! The table with an owner and an expiry is folklore. The queue with its provisional hand-over, the tokens and the
 //! guarded transaction are our own.
 
-mod answer;
 mod backend;
-mod breaking;
-mod builder;
+mod batch;
 mod client;
 mod config;
 mod connection;
 mod error;
 mod guarded;
-mod init;
 mod inspect;
 mod lease;
 mod listener;
+mod pooler;
+mod requests;
 mod schema;
-mod statement;
+mod sweep;
 mod tls;
 mod worker;
 
 pub use backend::Postgres;
-pub use builder::Builder;
-pub use config::Listen;
-pub use guarded::GuardedTransaction;
+pub use config::{Builder, Listen};
+pub use guarded::{GuardStatement, GuardedTransaction};
 pub use lease::PostgresLease;
-pub use statement::GuardStatement;

@@ -3,11 +3,10 @@
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use super::{
-    answer::{Answer, CurrentHolder, Granted, Held},
+    batch::{Answer, CurrentHolder, Granted, Held, Operation},
     client::{BUSY, FOR_SHARES, PgClient, Whose},
-    config::Config,
+    config::{Builder, Config, conninfo},
     lease::PostgresLease,
-    worker::batch::Operation,
 };
 use crate::{
     Activity, FencedGrant, LockName, OwnerId, Result, Share, Ttl,
@@ -31,12 +30,6 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    pub(super) async fn open(config: Config) -> Result<Self> {
-        let inner = PgClient::new(config);
-        inner.workers.connect().await.at(&inner.endpoint)?;
-        Ok(Self { inner: Arc::new(inner) })
-    }
-
     async fn attempt(
         &self,
         request: &Request,
@@ -275,5 +268,58 @@ impl Backend for Postgres {
         let (granted, sent) =
             self.inner.renew(Whose::by_id(name, owner), ttl, self.inner.call_limit).await?;
         self.lease(Terms::new(name, owner, ttl, sent), granted)
+    }
+}
+
+impl Postgres {
+    /// Connects to the store that a URL names.
+    ///
+    /// `postgres://[user[:password]@][host[:port]][/database][?option=value&...]`, or keywords and values
+    /// (`host=db user=app dbname=app`), as libpq reads them. With several hosts, the one that accepts writes is used.
+    /// Besides the driver's options there are `sslmode` with the meanings of libpq, `sslrootcert`, `sslcert`, `sslkey`,
+    /// `passfile`, and those of [`Postgres::builder`]: `schema`, `table`, `listen` (`yes`, `no` or `host:port`),
+    /// `call_limit_ms`.
+    ///
+    /// The tables must exist: [`Builder::init`] creates them.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for a permanent error: a wrong URL, a server that denies
+    /// access, a database without the tables or with newer ones.
+    /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when it cannot be reached now, has no connection left,
+    /// or is a standby, as during a failover.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(url: &str) -> Result<Self> {
+        Self::builder(url).connect().await
+    }
+
+    /// For settings beyond the URL, and to make the tables.
+    #[must_use]
+    pub fn builder(url: &str) -> Builder {
+        Builder::new(conninfo::parse(url))
+    }
+
+    async fn open(config: Config) -> Result<Self> {
+        let inner = PgClient::new(config);
+        inner.workers.connect().await.at(&inner.endpoint)?;
+        Ok(Self { inner: Arc::new(inner) })
+    }
+}
+
+impl Builder {
+    /// Connects, and checks that the database has a lock store and grants access.
+    ///
+    /// # Errors
+    ///
+    /// As [`Postgres::connect`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(self) -> Result<Postgres> {
+        Postgres::open(self.into_config()?).await
     }
 }

@@ -3,14 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    answer::{Answer, Granted},
+    batch::{Answer, Call, Granted, Operation},
     config::{Config, endpoint},
     error::PgError,
     listener::Listener,
-    worker::{
-        Workers,
-        batch::{Call, Operation},
-    },
+    worker::Workers,
 };
 use crate::{
     LockName, OwnerId, Result, Share, StoreId, Ttl,

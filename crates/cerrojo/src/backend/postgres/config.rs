@@ -1,19 +1,126 @@
-//! Which server, how it is reached, and which tables.
+//! The settings of a store: which server, how it is reached, and which tables.
 
 pub(super) mod conninfo;
 mod hosts;
-mod keywords;
-mod passfile;
 pub(super) mod password;
-mod service;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use tokio_postgres::config::Host;
 
 use self::password::Password;
-use super::{error::PgError, tls::Tls};
-use crate::values::sql::Names;
+use super::{
+    error::{CallError, PgError},
+    tls::Tls,
+};
+use crate::{
+    Result,
+    net::{
+        error::StoreError,
+        url::{checked_limit, checked_password},
+    },
+    values::sql::{Names, quoted_role},
+};
+
+/// Settings of a [`Postgres`](super::Postgres) store, before it connects.
+#[derive(Clone, Debug)]
+pub struct Builder {
+    config: std::result::Result<Config, String>,
+    roles: BTreeSet<String>,
+}
+
+impl Builder {
+    pub(super) fn new(config: std::result::Result<Config, String>) -> Self {
+        Self { config, roles: BTreeSet::new() }
+    }
+
+    /// The schema of the tables, `cerrojo` by default: 1 to 40 characters of a-z, 0-9 and _.
+    #[must_use]
+    pub fn schema(self, schema: impl Into<String>) -> Self {
+        self.try_set(|config| {
+            let names = config.names.with_schema(schema.into())?;
+            Ok(Config { names, ..config })
+        })
+    }
+
+    /// The name of the lock table and the prefix of the other tables, `lock` by default: 1 to 40 characters of a-z, 0-9
+    /// and _.
+    #[must_use]
+    pub fn table(self, table: impl Into<String>) -> Self {
+        self.try_set(|config| {
+            let names = config.names.with_table(table.into())?;
+            Ok(Config { names, ..config })
+        })
+    }
+
+    /// The password. Prefer this to a password in the URL, which may end up in logs.
+    #[must_use]
+    pub fn password(self, password: &str) -> Self {
+        self.try_set(|mut config| {
+            config.server.password(checked_password(password)?);
+            config.password = Password::Settled;
+            Ok(config)
+        })
+    }
+
+    /// A function that gives the password for each new connection: for rotating passwords and expiring tokens.
+    ///
+    /// `source` must return at once, as from memory or a small file. Refresh a password from the network in a task of
+    /// your own.
+    ///
+    /// ```no_run
+    /// # use cerrojo::backend::postgres::Postgres;
+    /// # async fn connect() -> cerrojo::Result<Postgres> {
+    /// let password = || std::fs::read_to_string("/run/secrets/db").map(|text| text.trim_end().to_owned());
+    /// Postgres::builder("postgres://app@db/app").password_from(password).connect().await
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn password_from<E>(
+        self,
+        source: impl Fn() -> std::result::Result<String, E> + Send + Sync + 'static,
+    ) -> Self
+    where
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let source = move || source().map_err(Into::into);
+        let password = Password::From(Arc::new(AssertUnwindSafe(Box::new(source))));
+        self.try_set(|config| Ok(Config { password, ..config }))
+    }
+
+    /// How waiters learn that they have been made the owner.
+    #[must_use]
+    pub fn listen(self, listen: Listen) -> Self {
+        self.try_set(|config| Ok(Config { listen, ..config }))
+    }
+
+    /// How long a call may take before its outcome is unknown, 2 s by default; from 10 ms to 1 minute.
+    #[must_use]
+    pub fn call_limit(self, limit: Duration) -> Self {
+        self.try_set(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config }))
+    }
+
+    /// [`Builder::init`] lets this role use the locks, with the least privileges needed. `public` is every role of the
+    /// server.
+    #[must_use]
+    pub fn grant_to(mut self, role: impl Into<String>) -> Self {
+        self.roles.insert(role.into());
+        self
+    }
+
+    /// The settings, or the first mistake in them.
+    pub(super) fn into_config(self) -> Result<Config> {
+        self.config.map_err(|why| PgError::from(CallError::Config(why)).plain())
+    }
+
+    pub(super) fn quoted_roles(&self) -> Result<Vec<String>> {
+        self.roles.iter().map(|role| quoted_role(role)).collect()
+    }
+
+    fn try_set(self, change: impl FnOnce(Config) -> std::result::Result<Config, String>) -> Self {
+        Self { config: self.config.and_then(change), ..self }
+    }
+}
 
 /// How waiters learn that they have been made the owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,9 +1,4 @@
-//! Connections to the server. Every call has a time limit.
-
-pub(super) mod closing;
-pub(super) mod handshake;
-mod pooler;
-pub(super) mod prepared;
+//! One connection: choosing the server, identifying the store, running statements within a time limit, and closing.
 
 use std::{
     future::{Future, poll_fn},
@@ -13,6 +8,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use tokio::task::JoinHandle;
 use tokio_postgres::{
     AsyncMessage, Client, Row, Socket, Statement,
     config::SslMode,
@@ -21,14 +17,21 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use self::prepared::CachedStatement;
 use super::{
     config::Config,
-    error::{CallError, PgError, dial_error, is_tls_error, outcome},
+    error::{CallError, PgError, dial_error, is_tls_error, is_unconfirmed},
+    pooler,
     tls::Mode,
 };
-use crate::clock::{self, Instant};
+use crate::{
+    StoreId,
+    clock::{self, Instant},
+    net::late_requests::ServerClock,
+    runtime::process::spawn_confined,
+    values::sql::Names,
+};
 
 /// How long the other servers have to answer once one is there.
 pub(crate) const OTHERS_LIMIT: Duration = Duration::from_secs(1);
@@ -62,7 +65,7 @@ struct Inbox {
 impl Inbox {
     fn receive(&mut self, message: AsyncMessage) {
         self.is_unconfirmed |=
-            matches!(&message, AsyncMessage::Notice(notice) if outcome::is_unconfirmed(notice));
+            matches!(&message, AsyncMessage::Notice(notice) if is_unconfirmed(notice));
         (self.handler)(message);
     }
 }
@@ -71,6 +74,24 @@ impl Inbox {
 pub(crate) type MessageHandler = Box<dyn FnMut(AsyncMessage) + Send>;
 
 impl Connection {
+    /// Connects, and identifies the lock store.
+    pub(crate) async fn dial_store(
+        config: &Config,
+        others: Duration,
+    ) -> Result<(Self, StoreInfo), PgError> {
+        let mut connection = Self::dial(config, others).await?;
+        let start = Instant::now();
+        let identifying =
+            connection.drive(start + config.dial_limit(), |client| identify(client, &config.names));
+        match identifying.await {
+            Ok(info) => Ok((connection, info)),
+            Err(error) => {
+                close(connection, start).await;
+                Err(error)
+            }
+        }
+    }
+
     /// Connects within the time limit. Among several writable servers it takes the one with the newest timeline: the
     /// others are old primaries. After the first success, the rest have `others` to answer.
     pub(crate) async fn dial(config: &Config, others: Duration) -> Result<Self, PgError> {
@@ -107,7 +128,7 @@ impl Connection {
     }
 
     /// Runs `work` until `end`. After an error of the connection itself, the connection is unusable.
-    pub(crate) async fn drive<'a, T, F>(
+    async fn drive<'a, T, F>(
         &'a mut self,
         end: Instant,
         work: impl FnOnce(&'a Client) -> F,
@@ -213,7 +234,7 @@ impl Connection {
     }
 
     /// Closes cleanly once all requests are answered. Returns how the connection ended.
-    pub(crate) async fn closed(self) -> PgError {
+    async fn closed(self) -> PgError {
         let Self { client, mut driver, mut inbox, is_over, .. } = self;
         if is_over {
             return PgError::Closed;
@@ -223,7 +244,7 @@ impl Connection {
     }
 
     /// Sends a cancel request for the running statement, except through a pooler.
-    pub(crate) fn cancel(&self) -> impl Future<Output = ()> + Send + use<> {
+    fn cancel(&self) -> impl Future<Output = ()> + Send + use<> {
         let (token, tls) = (self.client.cancel_token(), self.tls.clone());
         let is_direct = self.is_direct;
         async move {
@@ -301,4 +322,141 @@ async fn timeline(client: &Client) -> Result<(i64, bool), PgError> {
     let process = row.try_get("process").map_err(PgError::Call)?;
     let is_direct = pooler::is_key_of(process, &client.cancel_token()).await;
     Ok((row.try_get("timeline").map_err(PgError::Call)?, is_direct))
+}
+
+/// The use at which a statement is prepared. A client that takes one lock would not gain from it.
+const PREPARED_AT: u32 = 4;
+
+/// A statement's text, and its prepared form.
+pub(crate) struct CachedStatement {
+    text: String,
+    prepared: Option<Statement>,
+    asked: u32,
+}
+
+impl CachedStatement {
+    pub(crate) fn new(text: String) -> Self {
+        Self { text, prepared: None, asked: 0 }
+    }
+
+    /// Whether it is to be prepared now.
+    fn is_worth_preparing(&mut self) -> bool {
+        self.asked = self.asked.saturating_add(1);
+        self.prepared.is_none() && self.asked >= PREPARED_AT
+    }
+}
+
+/// The schema that this version makes, and knows how to use.
+pub(crate) const VERSION: i32 = 1;
+
+/// The result of the handshake.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoreInfo {
+    pub(crate) store: StoreId,
+    /// The table's OID, which each acquire names.
+    pub(crate) table: i64,
+    pub(crate) clock: ServerClock,
+    /// Whether the store reports the ends of leases, and takes requests that name them. The first release does not.
+    pub(crate) reports_ends: bool,
+    /// Whether the store reports which transactions hold a row. Earlier versions do not.
+    pub(crate) names_blockers: bool,
+    /// Whether the store has readers and permits. Earlier versions do not.
+    pub(crate) has_shares: bool,
+}
+
+/// Refuses a missing store, one of another version or cluster, a standby, and an encoding that would fold names.
+async fn identify(client: &Client, names: &Names) -> Result<StoreInfo, PgError> {
+    let statement = names.fill_in(include_str!("sql/greet.sql"));
+    // A pooler connects only then.
+    let rows = client.query_typed(&statement, &[] as &[(_, Type)]).await.map_err(PgError::Dial)?;
+    let row = rows.first().ok_or_else(|| PgError::NoStore(names.shown()))?;
+    let version: i32 = row.try_get("version").map_err(PgError::Call)?;
+    let store: &str = row.try_get("store_id").map_err(PgError::Call)?;
+    let is_moved: bool = row.try_get("is_moved").map_err(PgError::Call)?;
+    let is_standby: bool = row.try_get("is_standby").map_err(PgError::Call)?;
+    let encoding: &str = row.try_get("encoding").map_err(PgError::Call)?;
+    if version != VERSION {
+        return Err(PgError::Version(version));
+    }
+    if is_moved {
+        return Err(PgError::Moved);
+    }
+    if is_standby {
+        return Err(PgError::Standby);
+    }
+    if encoding != "UTF8" {
+        return Err(PgError::Encoding(encoding.to_owned()));
+    }
+    let store =
+        store.replace('-', "").parse().map_err(|_| CallError::Answer("invalid store id".into()))?;
+    let micros = row.try_get("clock_us").map_err(PgError::Call)?;
+    let table = row.try_get("table_oid").map_err(PgError::Call)?;
+    let reports_ends = row.try_get("tells_ends").map_err(PgError::Call)?;
+    let names_blockers = row.try_get("names_blockers").map_err(PgError::Call)?;
+    let has_shares = row.try_get("has_shares").map_err(PgError::Call)?;
+    let clock = ServerClock { read_at: Instant::now(), micros };
+    Ok(StoreInfo { store, table, clock, reports_ends, names_blockers, has_shares })
+}
+
+/// The least age of a request that is cancelled. Cancelling a wait for a standby commits locally, and notifies the next
+/// holder of a hand-over. After half of its 2 s a hand-over is renewed before use, and that renewal waits for a standby
+/// again.
+const CANCEL_AFTER: Duration = Duration::from_millis(1_500);
+/// The time limit for cancelling. After that the server is unreachable or stalled.
+const CANCEL_LIMIT: Duration = Duration::from_secs(1);
+
+/// The task that closes a worker's previous connection. There is one at most.
+#[derive(Default)]
+pub(crate) struct Closing(Option<JoinHandle<()>>);
+
+impl Closing {
+    /// Waits for the previous task, then closes this connection. Its last request was sent at `asked`.
+    pub(crate) async fn with(
+        &mut self,
+        connection: Connection,
+        asked: Instant,
+        in_flight: TaskTrackerToken,
+    ) {
+        if let Some(earlier) = self.0.take() {
+            drop(earlier.await);
+        }
+        self.0 = Some(spawn_confined(async move {
+            close(connection, asked).await;
+            drop(in_flight);
+        }));
+    }
+}
+
+/// Closes the connection once its request is answered or cancelled.
+///
+/// A server does not notice a dead client while it waits for a row, for NOTIFY's lock or for a standby. Without the cancellation,
+/// its process would keep a connection slot.
+pub(crate) async fn close(connection: Connection, asked: Instant) {
+    let cancel = connection.cancel();
+    let mut closed = pin!(connection.closed());
+    let end = asked + CANCEL_AFTER;
+    let cancelled = async {
+        match clock::until(end, &mut closed).await {
+            Ok(why) if is_answered(&why) => {}
+            // The network may be broken while the server still waits.
+            Ok(_) => {
+                clock::sleep_until(end).await;
+                cancel.await;
+            }
+            Err(_) => {
+                cancel.await;
+                closed.await;
+            }
+        }
+    };
+    let _ = clock::until(end.max(Instant::now()) + CANCEL_LIMIT, cancelled).await;
+}
+
+/// Whether the request has ended at the server: it closed the connection cleanly, or with an error of its own.
+fn is_answered(why: &PgError) -> bool {
+    match why {
+        PgError::Closed => true,
+        PgError::Call(error) => error.as_db_error().is_some(),
+        _ => false,
+    }
 }

@@ -1,4 +1,4 @@
-//! A transaction of the user's that only the holder of a lock can make.
+//! Guarded transactions: the user's transactions that only the holder of a lock can commit. `sql/guard.sql` is the server's side.
 
 use std::{
     fmt,
@@ -15,18 +15,14 @@ use super::{
     backend::Postgres,
     client::PgClient,
     connection::Parameter,
-    error::{CallError, PgError},
-    statement::GuardStatement,
+    error::{CallError, LOST, PgError, STALE},
 };
 use crate::{
-    Claim, Error, Result, Share,
+    Claim, Error, ErrorKind, Result, Share, StoreId,
     clock::{self, Instant},
     fence::Stale,
     net::error::StoreError,
 };
-
-#[cfg(doc)]
-use crate::ErrorKind;
 
 /// Of a transaction that has failed, COMMIT alone says that it went well; what stands before it is an error then.
 const COMMIT: &str = "SELECT; COMMIT";
@@ -225,6 +221,29 @@ impl Postgres {
         let guard = self.guard_statement(claim)?;
         self.inner.in_time(&guard, execute(&guard, transaction.client())).await.map(drop)
     }
+
+    /// The first statement of a [guarded transaction](Postgres::transaction), for sqlx, diesel or any other driver. Does no I/O.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] for a guard of another store.
+    pub fn guard_statement(&self, claim: impl Into<Claim>) -> Result<GuardStatement> {
+        let (PgClient { names, endpoint, .. }, claim) = (&*self.inner, claim.into());
+        let Claim { name, store, owner, .. } = &claim;
+        if self.inner.store()? != *store {
+            let message = format!(
+                "postgres at {endpoint}: the claim on `{name}` belongs to another store, {store}"
+            );
+            return Err(Error::new(ErrorKind::Invalid, message));
+        }
+        let is_share = !claim.share.is_exclusive() && self.inner.workers.had_shares();
+        Ok(GuardStatement {
+            sql: names.fill_in(if is_share { GUARD_SHARE } else { GUARD }),
+            owner: owner.to_hex(),
+            claim,
+            endpoint: endpoint.to_string(),
+        })
+    }
 }
 
 impl PgClient {
@@ -290,4 +309,78 @@ fn was_idle(error: &tokio_postgres::Error) -> bool {
 /// The driver sends a request when it is first polled; nobody waits for the answer.
 fn send(request: impl Future) {
     drop(pin!(request).poll(&mut Context::from_waker(Waker::noop())));
+}
+
+/// The owner is bound as text, so that a driver needs no type for UUIDs.
+const GUARD: &str = "SELECT \"cerrojo\".\"lock_guard\"($1, $2::text::uuid, $3)";
+/// For a claim that is known to be a share.
+const GUARD_SHARE: &str = "SELECT \"cerrojo\".\"lock_guard_share\"($1, $2::text::uuid, $3)";
+
+/// The statement that makes a transaction a [guarded](Postgres::transaction) one, and its three parameters.
+///
+/// Send it first in the transaction, outside of any savepoint, to the lock's own database. Without a transaction around it, it
+/// guards nothing. If it fails, roll back. Time limits and the commit are your driver's: see `docs/operations/postgres.md`. Like
+/// [`Postgres::enter`], it leaves a reader's transaction writable.
+#[derive(Clone)]
+pub struct GuardStatement {
+    sql: String,
+    owner: String,
+    claim: Claim,
+    endpoint: String,
+}
+
+impl GuardStatement {
+    /// The SQL. It is the same for all exclusive locks of a store, another one serves all its shares, and it has no lock name in it.
+    #[must_use]
+    pub fn sql(&self) -> &str {
+        &self.sql
+    }
+
+    /// `$1`, of type `text`: the lock name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.claim.name.as_str()
+    }
+
+    /// `$2`, of type `text`: the owner id. A secret, not for logs.
+    #[must_use]
+    pub fn owner(&self) -> &str {
+        &self.owner
+    }
+
+    /// `$3`, of type `bigint`: the fencing token.
+    #[must_use]
+    pub fn token(&self) -> i64 {
+        i64::try_from(self.claim.token.get()).unwrap_or(i64::MAX)
+    }
+
+    /// Reads the SQLSTATE, detail and hint of the server's error for this statement.
+    ///
+    /// [`ErrorKind::Lost`]: the lock is not held any more; the source is [`Stale`] if a greater token was granted.
+    /// [`ErrorKind::Invalid`]: the connection leads to another database. `None`: the error says nothing about the lock.
+    #[must_use]
+    pub fn refusal(
+        &self,
+        sqlstate: &str,
+        detail: Option<&str>,
+        hint: Option<&str>,
+    ) -> Option<Error> {
+        let there = hint.and_then(|hint| hint.rsplit(' ').next()?.parse::<StoreId>().ok());
+        let is_elsewhere = there.is_some_and(|there| there != self.claim.store);
+        let (name, presented) = (self.name().to_owned(), self.claim.token.get());
+        let error = match (sqlstate, detail.and_then(|detail| detail.parse().ok())) {
+            (STALE | LOST, _) if is_elsewhere => PgError::WrongDatabase(name),
+            ("3F000" | "42883" | "42P01", _) => PgError::WrongDatabase(name),
+            (STALE, Some(highest)) => CallError::Stale(Stale { presented, highest }).into(),
+            (STALE | LOST, _) => CallError::NotHeld(self.claim.name.clone()).into(),
+            _ => return None,
+        };
+        Some(error.at(&self.endpoint))
+    }
+}
+
+impl fmt::Debug for GuardStatement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GuardStatement").field("claim", &self.claim).finish_non_exhaustive()
+    }
 }

@@ -1,17 +1,20 @@
-//! Listing and pruning locks.
+//! The calls that are not batched: listing, describing, breaking and pruning locks.
 
 use std::time::Duration;
 
 use super::{
-    answer::{Held, with_share},
     backend::Postgres,
-    client::PgClient,
+    batch::{Answer, Held, read_answer, with_share},
+    client::{BUSY, PgClient},
     error::{CallError, PgError},
-    worker::{queue::Value, sweep},
+    requests::Value,
+    sweep,
 };
 use crate::{
-    Activity, HolderInfo, LockName, OwnerId, Result, WaiterInfo, clock,
+    Activity, HolderInfo, LockName, OwnerId, Result, WaiterInfo,
+    clock::{self, Instant},
     net::error::At,
+    runtime::backoff::Backoff,
     spi::{Break, Inspect, note},
 };
 
@@ -20,6 +23,49 @@ const PRUNE_STEP: i64 = 1_000;
 
 /// The time limit for finding the blocking transactions.
 const BLOCKERS_LIMIT: Duration = Duration::from_millis(250);
+
+impl Inspect for Postgres {
+    async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
+        self.inner.list(after, limit).await.at(&self.inner.endpoint)
+    }
+
+    async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
+        let leases = self.inner.leases(name, 1).await.at(&self.inner.endpoint)?;
+        Ok(leases.first().map(|held| held.info(name.clone())))
+    }
+
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        let leases = self.inner.leases(name, usize::MAX).await.at(&self.inner.endpoint)?;
+        Ok(leases.iter().map(|held| held.info(name.clone())).collect())
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        self.inner.waiters(name).await.at(&self.inner.endpoint)
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.inner.need_shares("to break one holder").await?;
+        self.inner.break_leases(name, Some(holder), when).await.at(&self.inner.endpoint)
+    }
+
+    async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
+        let broken = self.inner.break_until_free(name, when).await;
+        broken.at(&self.inner.endpoint)
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.inner.break_waiter(name, waiter).await.at(&self.inner.endpoint)
+    }
+
+    async fn prune(&self) -> Result<u64> {
+        self.inner.prune().await.at(&self.inner.endpoint)
+    }
+}
 
 fn waiter_of(row: &tokio_postgres::Row) -> Result<WaiterInfo, PgError> {
     let (identity, share) = with_share(row.try_get("identity").map_err(PgError::Call)?, '\n')?;
@@ -39,7 +85,7 @@ fn number(limit: usize) -> Value {
 }
 
 impl PgClient {
-    pub(super) async fn rows(
+    async fn rows(
         &self,
         function: &str,
         parameters: Vec<Value>,
@@ -152,7 +198,7 @@ impl PgClient {
     }
 
     /// All names, in steps.
-    pub(super) async fn prune(&self) -> Result<u64, PgError> {
+    async fn prune(&self) -> Result<u64, PgError> {
         let (mut removed, mut after) = (0, String::new());
         loop {
             let step = vec![Value::Text(after), Value::Number(PRUNE_STEP), Value::Number(0)];
@@ -166,45 +212,129 @@ impl PgClient {
     }
 }
 
-impl Inspect for Postgres {
-    async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.inner.list(after, limit).await.at(&self.inner.endpoint)
-    }
+/// The token and the end of no lease.
+const NOTHING_SEEN: (i64, i64) = (0, 0);
 
-    async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        let leases = self.inner.leases(name, 1).await.at(&self.inner.endpoint)?;
-        Ok(leases.first().map(|held| held.info(name.clone())))
-    }
+fn is_meant(seen: Option<(i64, i64)>, held: &Held) -> bool {
+    seen == Some(NOTHING_SEEN) || seen.is_some_and(|(token, _)| token == held.token)
+}
 
-    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
-        let leases = self.inner.leases(name, usize::MAX).await.at(&self.inner.endpoint)?;
-        Ok(leases.iter().map(|held| held.info(name.clone())).collect())
-    }
-
-    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
-        self.inner.waiters(name).await.at(&self.inner.endpoint)
-    }
-
-    async fn break_holder(
+impl PgClient {
+    /// Breaks the grants that the first read finds, and no later one. Returns the earliest. Retries while the row is busy.
+    async fn break_until_free(
         &self,
         name: &LockName,
-        holder: &str,
         when: Break,
-    ) -> Result<Option<HolderInfo>> {
-        self.inner.need_shares("to break one holder").await?;
-        self.inner.break_leases(name, Some(holder), when).await.at(&self.inner.endpoint)
+    ) -> Result<Option<HolderInfo>, PgError> {
+        let end = Instant::now() + self.call_limit;
+        let mut backoff = Backoff::default();
+        let mut seen = self.workers.reports_ends().then_some(NOTHING_SEEN);
+        loop {
+            match self.break_once(name, when, seen).await? {
+                Some(Answer::Held(held)) => return Ok(Some(held.info(name.clone()))),
+                Some(Answer::Renewed(held)) if is_meant(seen, &held) => {
+                    if !held.share.is_exclusive() {
+                        return self.break_leases(name, None, when).await;
+                    }
+                    seen = held.ends_us.map(|ends_us| (held.token, ends_us));
+                }
+                Some(Answer::Busy) if Instant::now() >= end => return Err(self.busy(name).await),
+                Some(Answer::Busy) => clock::sleep(backoff.next(BUSY)).await,
+                _ => return Ok(None),
+            }
+        }
     }
 
-    async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let broken = self.inner.break_until_free(name, when).await;
-        broken.at(&self.inner.endpoint)
+    /// None when nobody has it.
+    async fn break_once(
+        &self,
+        name: &LockName,
+        when: Break,
+        seen: Option<(i64, i64)>,
+    ) -> Result<Option<Answer>, PgError> {
+        let mut parameters =
+            vec![Value::Text(name.as_str().to_owned()), Value::Bool(when == Break::Now)];
+        let function = if seen.is_some() { "take_away" } else { "break" };
+        parameters
+            .extend(seen.into_iter().flat_map(|(token, end)| [token, end]).map(Value::Number));
+        let rows = self.rows(function, parameters).await?;
+        let Some(row) = rows.first() else {
+            return Ok(None);
+        };
+        let outcome: &str = row.try_get("outcome").map_err(PgError::Call)?;
+        let held: Option<&str> = row.try_get("held").map_err(PgError::Call)?;
+        read_answer(outcome, None, held).map(Some)
     }
 
-    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
-        self.inner.break_waiter(name, waiter).await.at(&self.inner.endpoint)
+    /// The same for the lease of `holder`, or for all leases, in a store with shares.
+    async fn break_leases(
+        &self,
+        name: &LockName,
+        holder: Option<&str>,
+        when: Break,
+    ) -> Result<Option<HolderInfo>, PgError> {
+        let mut meant = self.leases(name, usize::MAX).await?;
+        if let Some(holder) = holder {
+            meant = Vec::from_iter(meant.into_iter().find(|held| held.owner == holder));
+        }
+        let mut earliest = None;
+        match (self.revoke_all(name, meant, when, &mut earliest).await, earliest) {
+            (Ok(()), held) => {
+                Ok(held.map(|held| HolderInfo { broken: true, ..held.info(name.clone()) }))
+            }
+            (Err(error), None) => Err(error),
+            (Err(error), Some(_)) => Err(PgError::BrokenInPart(Box::new(error))),
+        }
     }
 
-    async fn prune(&self) -> Result<u64> {
-        self.inner.prune().await.at(&self.inner.endpoint)
+    /// Reads again those that were renewed meanwhile, or have a guarded transaction. `meant` is in the order of tokens.
+    async fn revoke_all(
+        &self,
+        name: &LockName,
+        mut meant: Vec<Held>,
+        when: Break,
+        earliest: &mut Option<Held>,
+    ) -> Result<(), PgError> {
+        let end = Instant::now() + self.call_limit;
+        let mut backoff = Backoff::default();
+        while !meant.is_empty() {
+            let broken = self.revoke(name, &meant, when).await?;
+            let done = meant.extract_if(.., |held| broken.binary_search(&held.token).is_ok());
+            *earliest = done.chain(earliest.take()).min_by_key(|held| held.token);
+            if meant.is_empty() {
+                break;
+            }
+            if Instant::now() >= end {
+                return Err(self.busy(name).await);
+            }
+            clock::sleep(backoff.next(BUSY)).await;
+            let mut leases = self.leases(name, usize::MAX).await?;
+            leases.retain(|now| meant.binary_search_by_key(&now.token, |held| held.token).is_ok());
+            meant = leases;
+        }
+        Ok(())
+    }
+
+    /// Returns the tokens of the leases that it has broken, in order.
+    async fn revoke(
+        &self,
+        name: &LockName,
+        meant: &[Held],
+        when: Break,
+    ) -> Result<Vec<i64>, PgError> {
+        let parameters = vec![
+            Value::Text(name.as_str().to_owned()),
+            Value::Bool(when == Break::Now),
+            Value::Numbers(meant.iter().map(|held| held.token).collect()),
+            Value::Numbers(meant.iter().map(|held| held.ends_us.unwrap_or(0)).collect()),
+        ];
+        let rows = match self.rows("revoke", parameters).await {
+            Err(error) if error.is_lock_timeout() => return Ok(Vec::new()),
+            rows => rows?,
+        };
+        let row = rows.first().ok_or_else(|| CallError::Answer("nothing".to_owned()))?;
+        let mut broken: Vec<i64> = row.try_get("broken").map_err(PgError::Call)?;
+        broken.sort_unstable();
+        Ok(broken)
     }
 }

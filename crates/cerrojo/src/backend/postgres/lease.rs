@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    answer::Answer,
+    batch::Answer,
     client::{PgClient, Whose},
 };
 use crate::{

@@ -14,9 +14,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     config::{Config, Listen},
-    connection::{Connection, MessageHandler, OTHERS_LIMIT, closing},
+    connection::{self, Connection, MessageHandler, OTHERS_LIMIT},
     error::PgError,
-    worker::{Workers, queue::Value},
+    requests::Value,
+    worker::Workers,
 };
 use crate::{
     OwnerId,
@@ -176,7 +177,7 @@ async fn listen_once(shared: &Arc<ListenerState>) -> Stopped {
     // A new one, since the server may not have noticed the end of the last connection.
     let channel = format!("cerrojo_{}", OwnerId::random().to_hex());
     if let Err(why) = connection.run(end, &format!("LISTEN \"{channel}\"")).await {
-        closing::close(connection, start).await;
+        connection::close(connection, start).await;
         return Stopped::NotConnected(why);
     }
     match self_test(shared, &mut connection, (&channel, &received)).await {

@@ -1,9 +1,5 @@
 //! The workers: two tasks with one connection each, however many locks there are.
 
-pub(super) mod batch;
-pub(super) mod queue;
-pub(super) mod sweep;
-
 use std::{
     collections::HashMap,
     sync::{
@@ -20,19 +16,13 @@ use tokio_util::{
     task::TaskTracker,
 };
 
-use self::{
-    batch::{Batch, BatchOptions, Call},
-    queue::{Job, Load, Query, Queue, Reply, Value},
-    sweep::Sweep,
-};
 use super::{
-    answer::Answer,
+    batch::{Answer, Batch, BatchOptions, Call},
     config::Config,
-    connection::{
-        Connection, OTHERS_LIMIT, Parameter, closing::Closing, handshake::StoreInfo,
-        prepared::CachedStatement,
-    },
+    connection::{CachedStatement, Closing, Connection, OTHERS_LIMIT, Parameter, StoreInfo},
     error::PgError,
+    requests::{Job, Load, Query, Queue, Reply, Value},
+    sweep::Sweep,
 };
 use crate::{
     StoreId,

@@ -1,4 +1,4 @@
-//! Connection strings as libpq reads them: a URL, or keywords and values.
+//! Connection strings as libpq reads them: a URL, or keywords and values, perhaps completed from a service file.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,9 +11,7 @@ use tokio_postgres::config::{ChannelBinding, Host, SslMode, SslNegotiation, Targ
 use super::{
     Config, Listen,
     hosts::{self, SOCKET_FOLDER},
-    keywords::{self, Reader},
     password::Password,
-    service,
 };
 use crate::{
     backend::postgres::tls::{Mode, Tls},
@@ -134,7 +132,7 @@ impl ConnInfo {
         let file = file.ok_or(
             "`service` also needs `servicefile=PATH`: the environment and the home folder are not read",
         )?;
-        let Self { server, options } = Self::by_words(service::look_up(&file, &name)?)?;
+        let Self { server, options } = Self::by_words(read_service(&file, &name)?)?;
         self.options.fill_in(options);
         hosts::fill_in(&mut self.server, &server);
         // A value counts as explicit if it differs from the driver's default.
@@ -218,7 +216,7 @@ fn value(text: &str) -> Parsed<(String, &str)> {
 
 /// Keeps an option of ours, and returns the value of one for the driver.
 fn route(options: &mut UrlOptions, name: &str, value: &str) -> Parsed<Option<String>> {
-    match keywords::reader(name, value)? {
+    match reader(name, value)? {
         Reader::Driver(value) => return Ok(Some(value)),
         Reader::Nobody => {
             tell!(debug, option = name, "this option of libpq has no effect here");
@@ -273,6 +271,90 @@ fn tls(options: &mut UrlOptions, is_direct: bool) -> Parsed<Tls> {
         _ => return Err("`sslcert` and `sslkey` must be given together".to_owned()),
     };
     Ok(Tls { mode, root: root.filter(|_| !is_system), client, is_direct })
+}
+
+/// The reader of a keyword.
+#[derive(Debug, PartialEq, Eq)]
+enum Reader {
+    /// This store.
+    Store,
+    /// The driver, with this value.
+    Driver(String),
+    /// The keyword has no effect here.
+    Nobody,
+}
+
+/// The keywords that the driver does not fully support.
+const OWN: [&str; 11] = [
+    "schema",
+    "table",
+    "listen",
+    "call_limit_ms",
+    "passfile",
+    "service",
+    "servicefile",
+    "sslmode",
+    "sslrootcert",
+    "sslcert",
+    "sslkey",
+];
+
+/// Those without an effect: keepalives follow the limit of a call, there is no GSSAPI, all text is UTF-8.
+const IDLE: [&str; 9] = [
+    "client_encoding",
+    "fallback_application_name",
+    "gssdelegation",
+    "gsslib",
+    "keepalives_count",
+    "krbsrvname",
+    "max_protocol_version",
+    "min_protocol_version",
+    "sslcompression",
+];
+
+fn reader(name: &str, value: &str) -> Result<Reader, String> {
+    let drivers = |value: &str| Ok(Reader::Driver(value.to_owned()));
+    match (name, value) {
+        _ if OWN.contains(&name) => Ok(Reader::Store),
+        _ if IDLE.contains(&name) => Ok(Reader::Nobody),
+        ("gssencmode", "disable" | "prefer" | "")
+        | ("ssl_min_protocol_version", "TLSv1" | "TLSv1.1" | "TLSv1.2" | "") => Ok(Reader::Nobody),
+        ("gssencmode", _) => {
+            Err("`gssencmode` must be disable or prefer: GSSAPI is not supported, use TLS".into())
+        }
+        ("ssl_min_protocol_version", _) => {
+            Err("`ssl_min_protocol_version` must be TLSv1.2 or lower".into())
+        }
+        ("target_session_attrs", "primary") => drivers("read-write"),
+        ("target_session_attrs", "standby") => drivers("read-only"),
+        ("target_session_attrs", "prefer-standby") => drivers("any"),
+        (_, value) => drivers(value),
+    }
+}
+
+/// The settings of one service. A service file has sections `[NAME]`, with one `keyword=value` on each line.
+fn read_service(path: &Path, service: &str) -> Result<Vec<(String, String)>, String> {
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| format!("cannot read the service file {}: {error}", path.display()))?;
+    let missing = || format!("the service file {} has no [{service}]", path.display());
+    let lines = lines_of(&text, service).ok_or_else(missing)?;
+    let pairs = lines.into_iter().map(|line| {
+        let (name, value) = line.split_once('=')?;
+        Some((name.to_owned(), value.to_owned()))
+    });
+    // The line may hold a password.
+    let wrong = || {
+        format!("section [{service}] of {} has a line that is not keyword=value", path.display())
+    };
+    pairs.collect::<Option<_>>().ok_or_else(wrong)
+}
+
+fn lines_of<'a>(text: &'a str, service: &str) -> Option<Vec<&'a str>> {
+    let lines = text.lines().map(str::trim);
+    let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let title = format!("[{service}]");
+    lines.find(|line| **line == *title)?;
+    Some(lines.take_while(|line| !line.starts_with('[')).collect())
 }
 
 #[cfg(test)]
@@ -440,5 +522,31 @@ mod tests {
             assert!(why.contains(wanted), "{text}: {why}");
             assert!(!why.contains("secret"), "{why}");
         }
+    }
+
+    #[test]
+    fn each_keyword_has_its_reader() {
+        let driver = |value: &str| Ok(Reader::Driver(value.to_owned()));
+        for (name, value, wanted) in [
+            ("sslmode", "allow", Ok(Reader::Store)),
+            ("user", "ann", driver("ann")),
+            ("target_session_attrs", "primary", driver("read-write")),
+            ("target_session_attrs", "any", driver("any")),
+            ("gssencmode", "prefer", Ok(Reader::Nobody)),
+            ("keepalives_count", "3", Ok(Reader::Nobody)),
+            ("no_such_word", "1", driver("1")),
+        ] {
+            assert_eq!(reader(name, value), wanted, "{name}");
+        }
+        assert!(reader("gssencmode", "require").unwrap_err().contains("TLS"));
+        assert!(reader("ssl_min_protocol_version", "TLSv1.3").is_err());
+    }
+
+    #[test]
+    fn the_lines_of_a_service_end_at_the_next() {
+        let text = "# all of ours\n[jobs]\nhost=db\n\n  port=6543 \n[other]\nhost=x\n";
+        assert_eq!(lines_of(text, "jobs"), Some(vec!["host=db", "port=6543"]));
+        assert_eq!(lines_of(text, "other"), Some(vec!["host=x"]));
+        assert_eq!(lines_of(text, "none"), None);
     }
 }

@@ -12,13 +12,12 @@ use std::{
 use tokio::sync::{Notify, oneshot};
 use tokio_postgres::Row;
 
-use super::batch::{Call, Operation};
+use super::{
+    batch::{Answer, Call, Operation},
+    error::{CallError, PgError},
+};
 use crate::{
     LockName, OwnerId,
-    backend::postgres::{
-        answer::Answer,
-        error::{CallError, PgError},
-    },
     clock::{self, Instant},
     runtime::{
         mutex::Mutex,

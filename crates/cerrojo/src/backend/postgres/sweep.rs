@@ -4,15 +4,12 @@ use std::time::Duration;
 
 use tokio_postgres::types::Type;
 
-use crate::{
-    backend::postgres::{
-        config::Config,
-        connection::{Connection, Parameter},
-        error::{CallError, PgError},
-    },
-    clock::Instant,
-    runtime::rng,
+use super::{
+    config::Config,
+    connection::{Connection, Parameter},
+    error::{CallError, PgError},
 };
+use crate::{clock::Instant, runtime::rng};
 
 const PRUNE: &str = "SELECT * FROM \"cerrojo\".\"lock_prune\"($1, $2, $3)";
 /// How many rows one step looks at.
