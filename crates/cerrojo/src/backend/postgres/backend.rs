@@ -1,4 +1,4 @@
-//! PostgreSQL as a backend.
+//! PostgreSQL as a backend: acquiring and waiting, and opening the store. A call continues in `requests.rs`.
 
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
@@ -20,179 +20,13 @@ use crate::{
     },
 };
 
-/// How long a request retries at least while another transaction holds the row. Any other request has it for a moment.
+/// The least time for which an acquire retries while another transaction holds the row. Any other request holds it only briefly.
 const BUSY_LIMIT: Duration = Duration::from_secs(1);
 
 /// Locks in one PostgreSQL database. Clones share three connections.
 #[derive(Clone, Debug)]
 pub struct Postgres {
     pub(super) inner: Arc<PgClient>,
-}
-
-impl Postgres {
-    async fn attempt(
-        &self,
-        request: &Request,
-        channel: Option<String>,
-    ) -> Result<(Instant, Answer)> {
-        let asked = Instant::now();
-        let (ttl, identity) = (request.ttl(), Arc::clone(request.identity()));
-        let operation = Operation::Acquire { ttl, identity, channel, asked };
-        let whose = Whose::of(request);
-        let answer = self.inner.ask(whose, operation).await;
-        let answer = match answer.map_err(|it| it.with_deadline(asked + self.inner.call_limit))? {
-            Answer::OtherTotal(total) => return Err(other_total(whose.name, whose.share, total)),
-            // The owner is granted again what it has, which is a share.
-            Answer::Held(Held { is_own: true, share, .. }) => {
-                self.inner.ask(Whose { share, ..whose }, Operation::Renew { ttl }).await?
-            }
-            answer => answer,
-        };
-        Ok((asked, answer))
-    }
-
-    fn lease(&self, terms: Terms, granted: Granted) -> Result<PostgresLease> {
-        let Granted { number, ends_us, share } = granted;
-        let terms = Terms { share, ..terms };
-        let grant = FencedGrant { number, store: self.inner.store()? };
-        Ok(PostgresLease { store: Arc::clone(&self.inner), terms, grant, ends_us })
-    }
-
-    fn granted(
-        &self,
-        request: &Request,
-        granted: Granted,
-        asked: Instant,
-    ) -> Result<Acquired<PostgresLease>> {
-        self.lease(Terms::granted(request, asked), granted).map(Acquired::Granted)
-    }
-
-    async fn try_once(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
-        let end = Instant::now() + BUSY_LIMIT;
-        let mut backoff = Backoff::default();
-        loop {
-            match self.attempt(request, None).await? {
-                (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
-                (_, Answer::Held(held)) => return Ok(refused(request, &held)),
-                _ if Instant::now() >= end => {
-                    return Err(self.inner.busy(request.name()).await.at(&self.inner.endpoint));
-                }
-                _ => clock::sleep(backoff.next(BUSY)).await,
-            }
-        }
-    }
-
-    /// Waits in the store's queue until the lock is granted or the request ends.
-    async fn wait_in_queue(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
-        let PgClient { waiters, listener, .. } = &*self.inner;
-        let mut waiter = None;
-        let (mut backoff, mut busy_since) = (Backoff::default(), None);
-        loop {
-            let channel = listener.channel();
-            let answer = self.attempt(request, Some(channel.clone())).await?;
-            let (asked, held) = match answer {
-                // In the first answer, that is about an earlier wait of this owner.
-                (_, Answer::Held(Held { is_removed: true, .. })) if waiter.is_some() => {
-                    return Ok(self.removed(request).await);
-                }
-                _ if waiter.as_ref().is_some_and(Waiter::is_removed) => {
-                    return Ok(self.removed(request).await);
-                }
-                (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
-                (asked, Answer::Held(held)) => (asked, held),
-                (asked, _) => {
-                    let end = *busy_since.get_or_insert(asked) + BUSY_LIMIT;
-                    let _ = clock::within(backoff.next(BUSY), request.cancelled()).await;
-                    if request.is_cancelled() || !request.is_waiting() && Instant::now() >= end {
-                        return self.busy_to_the_end(request).await;
-                    }
-                    continue;
-                }
-            };
-            (backoff, busy_since) = (Backoff::default(), None);
-            let waiter = waiter.get_or_insert_with(|| {
-                waiters.register(request.owner().to_hex().into_bytes(), asked)
-            });
-            // If the channel has changed, notifications may have been missed.
-            let may_have_missed = channel != listener.channel();
-            waiter.ask_again_in(match may_have_missed {
-                true => Duration::ZERO,
-                false => listener.ask_again_in(held.ask_again_in()),
-            });
-            match waiter.next(request, asked).await {
-                Some(Some(hand_over)) => match self.handed_over(request, hand_over)? {
-                    Some(lease) => return Ok(Acquired::Granted(lease)),
-                    None => waiter.reset(),
-                },
-                Some(None) if waiter.is_removed() => return Ok(self.removed(request).await),
-                Some(None) => waiter.reset(),
-                None if request.keeps_place() => return Ok(refused(request, &held)),
-                None => {
-                    // It may have changed hands since it was last asked for. Without an answer, it may be free.
-                    return match self.leave(request).await {
-                        Ok(CurrentHolder::Holder(holder)) => Ok(refused(request, &holder)),
-                        Ok(CurrentHolder::Nobody) => Ok(Acquired::Refused(Refusal::default())),
-                        Err(error) if !request.is_cancelled() => Err(error),
-                        Ok(CurrentHolder::Unknown) | Err(_) => Ok(refused(request, &held)),
-                    };
-                }
-            }
-        }
-    }
-
-    /// `None`: the notification is incomplete. The waiter then asks the store.
-    fn handed_over(&self, request: &Request, hand_over: HandOver) -> Result<Option<PostgresLease>> {
-        let Some(number) = hand_over.number.and_then(NonZeroU64::new) else {
-            return Ok(None);
-        };
-        let length_us = i64::try_from(hand_over.ttl.as_micros()).unwrap_or(i64::MAX);
-        let ends_us = self.inner.workers.reports_ends().then_some(-length_us);
-        self.lease(hand_over.terms(request), Granted { number, ends_us, share: request.share() })
-            .map(Some)
-    }
-
-    /// A request that was under way may have queued the waiter again, or may have been granted.
-    async fn removed(&self, request: &Request) -> Acquired<PostgresLease> {
-        drop(Box::pin(self.leave(request)).await);
-        Acquired::Refused(Refusal::removed())
-    }
-
-    /// Waiting is over, and another transaction still holds the row.
-    async fn busy_to_the_end(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
-        if !request.keeps_place() {
-            drop(self.leave(request).await);
-        }
-        if request.is_cancelled() {
-            return Ok(Acquired::Refused(Refusal::default()));
-        }
-        Err(self.inner.busy(request.name()).await.at(&self.inner.endpoint))
-    }
-
-    /// Leaves the queue and returns the holder. If that fails, the entry or a provisional grant expires by itself.
-    async fn leave(&self, request: &Request) -> Result<CurrentHolder> {
-        let whose = Whose::of(request);
-        let left = match request.is_owner_shared() {
-            false => self.inner.release_whole(whose, None).await,
-            // No lease ends at 0, so none is released.
-            true if self.inner.workers.reports_ends() => {
-                self.inner.release_once(whose, Some(0)).await
-            }
-            true => return Ok(CurrentHolder::Unknown),
-        };
-        let left = left.inspect_err(|error| {
-            tell!(debug, lock = request.name().as_str(), %error, "could not leave the queue");
-        });
-        Ok(match left? {
-            Answer::Gone(present) => present,
-            Answer::Renewed(held) => CurrentHolder::Holder(held),
-            // The lock was ours for a moment, and has been passed on.
-            _ => CurrentHolder::Nobody,
-        })
-    }
-}
-
-fn refused(request: &Request, held: &Held) -> Acquired<PostgresLease> {
-    Acquired::Refused(Refusal::by(Some(held.info(request.name().clone()))))
 }
 
 impl Backend for Postgres {
@@ -269,6 +103,186 @@ impl Backend for Postgres {
             self.inner.renew(Whose::by_id(name, owner), ttl, self.inner.call_limit).await?;
         self.lease(Terms::new(name, owner, ttl, sent), granted)
     }
+}
+
+impl Postgres {
+    /// Asks for the lock, and waits in the store's queue until it is granted or the request ends. The first attempt gets a free
+    /// lock.
+    ///
+    /// A busy row or a late call is retried after 5 to 100 ms, until the deadline and for at least [`BUSY_LIMIT`].
+    async fn wait_in_queue(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
+        let PgClient { waiters, listener, .. } = &*self.inner;
+        let mut waiter = None;
+        let (mut backoff, mut busy_since) = (Backoff::default(), None);
+        loop {
+            let channel = listener.channel();
+            let answer = self.attempt(request, Some(channel.clone())).await?;
+            let (asked, held) = match answer {
+                // In the first answer, `is_removed` is about an earlier wait of this owner.
+                (_, Answer::Held(Held { is_removed: true, .. })) if waiter.is_some() => {
+                    return Ok(self.removed(request).await);
+                }
+                _ if waiter.as_ref().is_some_and(Waiter::is_removed) => {
+                    return Ok(self.removed(request).await);
+                }
+                (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
+                (asked, Answer::Held(held)) => (asked, held),
+                (asked, _) => {
+                    let end = *busy_since.get_or_insert(asked) + BUSY_LIMIT;
+                    let _ = clock::within(backoff.next(BUSY), request.cancelled()).await;
+                    if request.is_cancelled() || !request.is_waiting() && Instant::now() >= end {
+                        return self.busy_to_the_end(request).await;
+                    }
+                    continue;
+                }
+            };
+            (backoff, busy_since) = (Backoff::default(), None);
+            let waiter = waiter.get_or_insert_with(|| {
+                waiters.register(request.owner().to_hex().into_bytes(), asked)
+            });
+            // If the channel has changed, notifications may have been missed.
+            let may_have_missed = channel != listener.channel();
+            waiter.ask_again_in(match may_have_missed {
+                true => Duration::ZERO,
+                false => listener.ask_again_in(held.ask_again_in()),
+            });
+            match waiter.next(request, asked).await {
+                Some(Some(hand_over)) => match self.handed_over(request, hand_over)? {
+                    Some(lease) => return Ok(Acquired::Granted(lease)),
+                    None => waiter.reset(),
+                },
+                Some(None) if waiter.is_removed() => return Ok(self.removed(request).await),
+                Some(None) => waiter.reset(),
+                None if request.keeps_place() => return Ok(refused(request, &held)),
+                None => {
+                    // The lock may have changed hands since the last attempt. Without an answer, it may even be free.
+                    return match self.leave(request).await {
+                        Ok(CurrentHolder::Holder(holder)) => Ok(refused(request, &holder)),
+                        Ok(CurrentHolder::Nobody) => Ok(Acquired::Refused(Refusal::default())),
+                        Err(error) if !request.is_cancelled() => Err(error),
+                        Ok(CurrentHolder::Unknown) | Err(_) => Ok(refused(request, &held)),
+                    };
+                }
+            }
+        }
+    }
+
+    /// Asks for the lock without waiting. A busy row or a late call is retried after 5 to 100 ms, for [`BUSY_LIMIT`].
+    async fn try_once(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
+        let end = Instant::now() + BUSY_LIMIT;
+        let mut backoff = Backoff::default();
+        loop {
+            match self.attempt(request, None).await? {
+                (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
+                (_, Answer::Held(held)) => return Ok(refused(request, &held)),
+                _ if Instant::now() >= end => {
+                    return Err(self.inner.busy(request.name()).await.at(&self.inner.endpoint));
+                }
+                _ => clock::sleep(backoff.next(BUSY)).await,
+            }
+        }
+    }
+
+    /// Sends one acquire. Returns the answer, and an instant before the call was sent, from which a lease's validity counts.
+    ///
+    /// If the connection breaks, the call may still arrive until its time limit. The error carries that instant, so that a retry
+    /// or a release comes after it.
+    async fn attempt(
+        &self,
+        request: &Request,
+        channel: Option<String>,
+    ) -> Result<(Instant, Answer)> {
+        let asked = Instant::now();
+        let (ttl, identity) = (request.ttl(), Arc::clone(request.identity()));
+        let operation = Operation::Acquire { ttl, identity, channel, asked };
+        let whose = Whose::of(request);
+        let answer = self.ask(whose, operation).await;
+        let answer = match answer.map_err(|it| it.with_deadline(asked + self.inner.call_limit))? {
+            Answer::OtherTotal(total) => return Err(other_total(whose.name, whose.share, total)),
+            // This owner already holds a share, so renew that share.
+            Answer::Held(Held { is_own: true, share, .. }) => {
+                self.ask(Whose { share, ..whose }, Operation::Renew { ttl }).await?
+            }
+            answer => answer,
+        };
+        Ok((asked, answer))
+    }
+
+    /// Puts a call into the workers' queue, and waits for its answer.
+    async fn ask(&self, whose: Whose<'_>, operation: Operation) -> Result<Answer> {
+        let PgClient { workers, call_limit, endpoint, .. } = &*self.inner;
+        workers.requests().ask(whose.call(operation), *call_limit).await.at(endpoint)
+    }
+
+    fn granted(
+        &self,
+        request: &Request,
+        granted: Granted,
+        asked: Instant,
+    ) -> Result<Acquired<PostgresLease>> {
+        self.lease(Terms::granted(request, asked), granted).map(Acquired::Granted)
+    }
+
+    fn lease(&self, terms: Terms, granted: Granted) -> Result<PostgresLease> {
+        let Granted { number, ends_us, share } = granted;
+        let terms = Terms { share, ..terms };
+        let grant = FencedGrant { number, store: self.inner.store()? };
+        Ok(PostgresLease { store: Arc::clone(&self.inner), terms, grant, ends_us })
+    }
+
+    /// `None`: the notification is incomplete. The waiter then asks the store.
+    fn handed_over(&self, request: &Request, hand_over: HandOver) -> Result<Option<PostgresLease>> {
+        let Some(number) = hand_over.number.and_then(NonZeroU64::new) else {
+            return Ok(None);
+        };
+        let length_us = i64::try_from(hand_over.ttl.as_micros()).unwrap_or(i64::MAX);
+        let ends_us = self.inner.workers.reports_ends().then_some(-length_us);
+        self.lease(hand_over.terms(request), Granted { number, ends_us, share: request.share() })
+            .map(Some)
+    }
+
+    /// A request that was under way may have queued the waiter again, or may have been granted.
+    async fn removed(&self, request: &Request) -> Acquired<PostgresLease> {
+        drop(Box::pin(self.leave(request)).await);
+        Acquired::Refused(Refusal::removed())
+    }
+
+    /// Waiting is over, and another transaction still holds the row.
+    async fn busy_to_the_end(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
+        if !request.keeps_place() {
+            drop(self.leave(request).await);
+        }
+        if request.is_cancelled() {
+            return Ok(Acquired::Refused(Refusal::default()));
+        }
+        Err(self.inner.busy(request.name()).await.at(&self.inner.endpoint))
+    }
+
+    /// Leaves the queue and returns the holder. If that fails, the entry or a provisional grant expires by itself.
+    async fn leave(&self, request: &Request) -> Result<CurrentHolder> {
+        let whose = Whose::of(request);
+        let left = match request.is_owner_shared() {
+            false => self.inner.release_whole(whose, None).await,
+            // No lease ends at 0, so none is released.
+            true if self.inner.workers.reports_ends() => {
+                self.inner.release_once(whose, Some(0)).await
+            }
+            true => return Ok(CurrentHolder::Unknown),
+        };
+        let left = left.inspect_err(|error| {
+            tell!(debug, lock = request.name().as_str(), %error, "could not leave the queue");
+        });
+        Ok(match left? {
+            Answer::Gone(present) => present,
+            Answer::Renewed(held) => CurrentHolder::Holder(held),
+            // The lock was ours for a moment, and has been passed on.
+            _ => CurrentHolder::Nobody,
+        })
+    }
+}
+
+fn refused(request: &Request, held: &Held) -> Acquired<PostgresLease> {
+    Acquired::Refused(Refusal::by(Some(held.info(request.name().clone()))))
 }
 
 impl Postgres {

@@ -44,7 +44,7 @@ impl<'a> Whose<'a> {
         Self { name, owner, share: Share::Exclusive }
     }
 
-    fn call(self, operation: Operation) -> Call {
+    pub(super) fn call(self, operation: Operation) -> Call {
         Call { name: self.name.clone(), owner: self.owner, share: self.share, operation }
     }
 }
@@ -75,10 +75,6 @@ impl PgClient {
         }
     }
 
-    pub(super) async fn ask(&self, whose: Whose<'_>, operation: Operation) -> Result<Answer> {
-        self.workers.ask(whose.call(operation), self.call_limit).await.at(&self.endpoint)
-    }
-
     /// Refuses tables from before shares. `what` ends the sentence "they are too old".
     pub(super) async fn need_shares(&self, what: &'static str) -> Result<()> {
         match self.workers.has_shares().await.at(&self.endpoint)? {
@@ -91,18 +87,18 @@ impl PgClient {
     /// the connection, and fails other requests too.
     async fn ask_until_free(
         &self,
-        ask: Call,
+        call: Call,
         limit: Duration,
     ) -> std::result::Result<Answer, PgError> {
         let end = Instant::now() + limit;
         let mut backoff = Backoff::default();
         loop {
-            match self.workers.ask(ask.clone(), end.remaining()).await? {
+            match self.workers.requests().ask(call.clone(), end.remaining()).await? {
                 Answer::Busy | Answer::Late => clock::sleep(backoff.next(BUSY)).await,
                 answer => return Ok(answer),
             }
             if end.remaining() < limit / 4 {
-                return Err(self.busy(&ask.name).await);
+                return Err(self.busy(&call.name).await);
             }
         }
     }
@@ -119,15 +115,15 @@ impl PgClient {
         ttl: Ttl,
         limit: Duration,
     ) -> Result<(Granted, Instant)> {
-        let (mut ask, counted_from) = (whose.call(Operation::Renew { ttl }), Instant::now());
+        let (mut call, counted_from) = (whose.call(Operation::Renew { ttl }), Instant::now());
         loop {
-            match self.ask_until_free(ask.clone(), limit).await.at(&self.endpoint)? {
+            match self.ask_until_free(call.clone(), limit).await.at(&self.endpoint)? {
                 Answer::Granted(granted) => return Ok((granted, counted_from)),
                 // `lock_renew` finds no share, and any process may have downgraded the lease.
-                _ if ask.share.is_exclusive()
+                _ if call.share.is_exclusive()
                     && self.workers.has_shares().await.at(&self.endpoint)? =>
                 {
-                    ask.share = Share::Shared;
+                    call.share = Share::Shared;
                 }
                 _ => return Err(not_held(whose.name)),
             }
@@ -136,8 +132,8 @@ impl PgClient {
 
     pub(super) async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.need_shares(FOR_SHARES).await?;
-        let ask = Whose { name, owner, share: Share::Shared }.call(Operation::Downgrade);
-        match self.ask_until_free(ask, self.call_limit).await.at(&self.endpoint)? {
+        let call = Whose { name, owner, share: Share::Shared }.call(Operation::Downgrade);
+        match self.ask_until_free(call, self.call_limit).await.at(&self.endpoint)? {
             Answer::Granted(Granted { share: Share::Shared, .. }) => Ok(()),
             Answer::Granted(_) => Err(no_downgrade(name)),
             _ => Err(not_held(name)),
@@ -169,8 +165,8 @@ impl PgClient {
         whose: Whose<'_>,
         ends_us: Option<i64>,
     ) -> Result<Answer> {
-        let ask = whose.call(Operation::Release { ends_us });
-        self.ask_until_free(ask, self.call_limit).await.at(&self.endpoint)
+        let call = whose.call(Operation::Release { ends_us });
+        self.ask_until_free(call, self.call_limit).await.at(&self.endpoint)
     }
 
     pub(super) fn store(&self) -> Result<StoreId> {

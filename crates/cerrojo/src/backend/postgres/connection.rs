@@ -177,7 +177,7 @@ impl Connection {
     }
 
     /// The same for a frequent statement. It is prepared, except behind a pooler, which may switch connections.
-    pub(crate) async fn repeat(
+    pub(crate) async fn query_cached(
         &mut self,
         end: Instant,
         cached: &mut CachedStatement,

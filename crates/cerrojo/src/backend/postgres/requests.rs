@@ -1,4 +1,9 @@
-//! The requests that wait for a connection, which takes them in batches.
+//! The calls that wait for a connection. A caller enters at `Queue::ask`, and a worker (`worker.rs`) takes batches with
+//! `Queue::take`.
+//!
+//! Concurrent calls share one statement and one disk sync. Separate commits would wait for each other's syncs, or need a
+//! connection each. Each kind of call has its own *lane*, and the lanes are served in rotation. A name has one call in flight, so
+//! its calls keep their order. Only calls about the shares of different owners go together.
 
 use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
@@ -32,235 +37,77 @@ const RENEWALS_MAX: usize = 500;
 /// The largest batch for shares. The server needs longer for each of these.
 const SHARES_MAX: usize = 128;
 
-/// Where an answer goes.
-#[derive(Debug)]
-pub(crate) struct Reply<T> {
-    answer: oneshot::Sender<(Result<T, PgError>, Receipt)>,
-    /// Lanes are in this order.
-    since: Instant,
-    /// The caller's deadline.
-    pub(crate) until: Instant,
-    is_sent: Arc<AtomicBool>,
-}
-
-impl<T> Reply<T> {
-    pub(crate) fn send(self, answer: Result<T, PgError>) {
-        self.send_in_batch(answer, None);
-    }
-
-    pub(crate) fn send_in_batch(self, answer: Result<T, PgError>, receipt: Receipt) {
-        // The caller may have gone.
-        drop(self.answer.send((answer, receipt)));
-    }
-
-    /// A request that is sent after its deadline would cost the connection.
-    fn is_wanted(&self, now: Instant) -> bool {
-        !self.answer.is_closed() && now < self.until
-    }
-
-    pub(crate) fn note_sent(&self) {
-        self.is_sent.store(true, Ordering::Relaxed);
-    }
-}
-
-/// A statement that is not batched.
-#[derive(Debug)]
-pub(crate) struct Query {
-    pub(crate) statement: String,
-    pub(crate) parameters: Vec<Value>,
-}
-
-/// A parameter of it.
-#[derive(Clone, Debug)]
-pub(crate) enum Value {
-    Text(String),
-    Number(i64),
-    Numbers(Vec<i64>),
-    Bool(bool),
-}
-
-#[derive(Debug)]
-pub(crate) enum Job {
-    Call(Call, Reply<Answer>),
-    /// The same, alone, and waiting for its row.
-    Blocking(Call, Reply<Answer>),
-    Query(Query, Reply<Vec<Row>>),
-    /// Only checks that there is a connection.
-    Connect(Reply<()>),
-}
-
-impl Job {
-    fn name(&self) -> Option<&LockName> {
-        match self {
-            Self::Call(ask, _) | Self::Blocking(ask, _) => Some(&ask.name),
-            Self::Query(..) | Self::Connect(_) => None,
-        }
-    }
-
-    /// The owner of a batched request about a share.
-    fn sharer(&self) -> Option<OwnerId> {
-        match self {
-            Self::Call(ask, _) if !ask.share.is_exclusive() => Some(ask.owner),
-            _ => None,
-        }
-    }
-
-    fn is_wanted(&self, now: Instant) -> bool {
-        match self {
-            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.is_wanted(now),
-            Self::Query(_, reply) => reply.is_wanted(now),
-            Self::Connect(reply) => reply.is_wanted(now),
-        }
-    }
-
-    fn since(&self) -> Instant {
-        match self {
-            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.since,
-            Self::Query(_, reply) => reply.since,
-            Self::Connect(reply) => reply.since,
-        }
-    }
-
-    pub(crate) fn fail(self, error: PgError) {
-        match self {
-            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.send(Err(error)),
-            Self::Query(_, reply) => reply.send(Err(error)),
-            Self::Connect(reply) => reply.send(Err(error)),
-        }
-    }
-}
-
-/// Jobs of one kind may share a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    /// Alone, and waiting for its row. One at a time, so that the other connection stays free.
-    Blocking,
-    /// Alone.
-    Query,
-    Acquire,
-    /// Apart from those that acquire, since these need not wait for the disk.
-    Release,
-    /// The release of a queue entry or a provisional grant. Such a grant ends soon, so it skips the other releases.
-    Leave,
-    /// Thousands may come at once, and other calls must not wait for all of them.
-    Renewal,
-    /// All requests about shares. Those of one name go together.
-    Sharing,
-}
-
-impl Kind {
-    const ALL: [Self; 7] = [
-        Self::Blocking,
-        Self::Query,
-        Self::Acquire,
-        Self::Release,
-        Self::Leave,
-        Self::Renewal,
-        Self::Sharing,
-    ];
-
-    fn of(job: &Job) -> Self {
-        match job {
-            Job::Blocking(..) => Self::Blocking,
-            Job::Query(..) | Job::Connect(_) => Self::Query,
-            Job::Call(ask, _) if !ask.share.is_exclusive() => Self::Sharing,
-            Job::Call(ask, _) => match ask.operation {
-                Operation::Acquire { .. } => Self::Acquire,
-                Operation::Release { ends_us: Some(_) } => Self::Release,
-                Operation::Release { ends_us: None } => Self::Leave,
-                Operation::Renew { .. } => Self::Renewal,
-                Operation::Downgrade => Self::Sharing,
-            },
-        }
-    }
-
-    fn rows_max(self) -> usize {
-        match self {
-            Self::Blocking | Self::Query => 1,
-            Self::Acquire | Self::Release | Self::Leave => ROWS_MAX,
-            Self::Renewal => RENEWALS_MAX,
-            Self::Sharing => SHARES_MAX,
-        }
-    }
-}
-
-/// Each name that is in a lane or in flight.
-type Chains = HashMap<LockName, Chain>;
-
-/// The further requests for a name. They keep their order.
-#[derive(Debug, Default)]
-struct Chain {
-    behind: VecDeque<Job>,
-    /// Whether the request before them is in flight. Otherwise it is in its lane.
-    is_in_flight: bool,
-}
-
-fn is_free(job: &Job, names: &Chains) -> bool {
-    job.name().and_then(|name| names.get(name)).is_none_or(|chain| !chain.is_in_flight)
-}
-
-/// The jobs of one kind, each about a name of its own.
-#[derive(Debug)]
-struct Lane {
-    kind: Kind,
-    waiting: VecDeque<Job>,
-    /// Whether the last batch of this lane is in flight.
-    is_taken: bool,
-    /// The number of this lane's last turn.
-    turn: u64,
-}
-
-impl Lane {
-    fn new(kind: Kind) -> Self {
-        Self { kind, waiting: VecDeque::new(), is_taken: false, turn: 0 }
-    }
-
-    fn can_go(&self, names: &Chains) -> bool {
-        match self.kind {
-            Kind::Blocking => !self.is_taken && self.waiting.iter().any(|job| is_free(job, names)),
-            _ => !self.waiting.is_empty(),
-        }
-    }
-}
-
-/// The work that a connection takes: one query, or a batch of requests. It reserves these names.
-#[derive(Debug)]
-pub(crate) struct Load {
-    queue: Arc<Queue>,
-    pub(crate) jobs: Vec<Job>,
-    names: Vec<LockName>,
-    kind: Kind,
-}
-
-impl Load {
-    pub(crate) fn is_one_shared_name(&self) -> bool {
-        self.kind == Kind::Sharing && self.names.len() == 1
-    }
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        let mut state = self.queue.state.lock();
-        for name in &self.names {
-            state.advance(name);
-        }
-        if let Some(lane) = state.lane(self.kind) {
-            lane.is_taken = false;
-        }
-        let more = state.has_work();
-        drop(state);
-        if more {
-            self.queue.arrived.notify_last();
-        }
-    }
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     state: Mutex<State>,
     /// Wakes the connection that was busy last: its caches are warm.
     arrived: Notify,
     pub(crate) unread: Unread,
+}
+
+impl Queue {
+    /// Sends a call within `limit`. If another transaction holds its row, the call is sent once more at once, alone, and then waits
+    /// in the server for up to 50 ms. That wait is fair, unlike the caller's further retries.
+    pub(super) async fn ask(&self, call: Call, limit: Duration) -> Result<Answer, PgError> {
+        let until = Instant::now() + limit;
+        match self.submit(|reply| Job::Call(call.clone(), reply), until).await? {
+            Answer::Busy => self.submit(|reply| Job::Blocking(call, reply), until).await,
+            answer => Ok(answer),
+        }
+    }
+
+    /// Queues a job and waits for its answer. If this is dropped before the job is sent, it is never sent.
+    pub(super) async fn submit<T>(
+        &self,
+        job: impl FnOnce(Reply<T>) -> Job,
+        until: Instant,
+    ) -> Result<T, PgError> {
+        let limit = to_millis(until.remaining());
+        let is_sent = Arc::new(AtomicBool::new(false));
+        let (answer, answered) = oneshot::channel();
+        let reply = Reply { answer, since: Instant::now(), until, is_sent: Arc::clone(&is_sent) };
+        self.state.lock().add(job(reply));
+        self.arrived.notify_last();
+        match clock::until(until, answered).await {
+            Ok(Ok((answer, _))) => answer,
+            // At the limit it may have been taken out of the queue just before.
+            Ok(Err(_)) if Instant::now() < until => Err(CallError::Abandoned.into()),
+            _ if is_sent.load(Ordering::Relaxed) => Err(CallError::NoAnswer(limit).into()),
+            _ => Err(PgError::NotSent(limit)),
+        }
+    }
+
+    /// Waits for the next batch. Cancel safe.
+    pub(crate) async fn take(self: &Arc<Self>) -> Load {
+        loop {
+            self.unread.wait().await;
+            if let Some(load) = self.take_now() {
+                return load;
+            }
+            self.arrived.notified().await;
+        }
+    }
+
+    pub(crate) fn take_now(self: &Arc<Self>) -> Option<Load> {
+        let mut state = self.state.lock();
+        let (kind, jobs) = state.take()?;
+        let more = state.has_work();
+        drop(state);
+        if more {
+            self.arrived.notify_last();
+        }
+        let mut names: Vec<_> = jobs.iter().filter_map(|job| job.name().cloned()).collect();
+        names.dedup();
+        Some(Load { queue: Arc::clone(self), jobs, names, kind })
+    }
+
+    /// Waits until there is work, and leaves it to a connected worker. Cancel safe.
+    pub(crate) async fn has_work(&self) {
+        while !self.state.lock().has_work() {
+            self.arrived.notified().await;
+        }
+        self.arrived.notify_last();
+    }
 }
 
 #[derive(Debug)]
@@ -386,58 +233,226 @@ impl State {
     }
 }
 
-impl Queue {
-    /// Queues a job and waits for its answer. If this is dropped before the job is sent, it is never sent.
-    pub(super) async fn submit<T>(
-        &self,
-        job: impl FnOnce(Reply<T>) -> Job,
-        until: Instant,
-    ) -> Result<T, PgError> {
-        let limit = to_millis(until.remaining());
-        let is_sent = Arc::new(AtomicBool::new(false));
-        let (answer, answered) = oneshot::channel();
-        let reply = Reply { answer, since: Instant::now(), until, is_sent: Arc::clone(&is_sent) };
-        self.state.lock().add(job(reply));
-        self.arrived.notify_last();
-        match clock::until(until, answered).await {
-            Ok(Ok((answer, _))) => answer,
-            // At the limit it may have been taken out of the queue just before.
-            Ok(Err(_)) if Instant::now() < until => Err(CallError::Abandoned.into()),
-            _ if is_sent.load(Ordering::Relaxed) => Err(CallError::NoAnswer(limit).into()),
-            _ => Err(PgError::NotSent(limit)),
-        }
-    }
+/// The work that a connection takes: one query, or a batch of requests. It reserves these names.
+#[derive(Debug)]
+pub(crate) struct Load {
+    queue: Arc<Queue>,
+    pub(crate) jobs: Vec<Job>,
+    names: Vec<LockName>,
+    kind: Kind,
+}
 
-    /// Waits for the next batch. Cancel safe.
-    pub(crate) async fn take(self: &Arc<Self>) -> Load {
-        loop {
-            self.unread.wait().await;
-            if let Some(load) = self.take_now() {
-                return load;
-            }
-            self.arrived.notified().await;
-        }
+impl Load {
+    pub(crate) fn is_one_shared_name(&self) -> bool {
+        self.kind == Kind::Sharing && self.names.len() == 1
     }
+}
 
-    /// Waits until there is work, and leaves it to a connected worker. Cancel safe.
-    pub(crate) async fn has_work(&self) {
-        while !self.state.lock().has_work() {
-            self.arrived.notified().await;
+impl Drop for Load {
+    fn drop(&mut self) {
+        let mut state = self.queue.state.lock();
+        for name in &self.names {
+            state.advance(name);
         }
-        self.arrived.notify_last();
-    }
-
-    pub(crate) fn take_now(self: &Arc<Self>) -> Option<Load> {
-        let mut state = self.state.lock();
-        let (kind, jobs) = state.take()?;
+        if let Some(lane) = state.lane(self.kind) {
+            lane.is_taken = false;
+        }
         let more = state.has_work();
         drop(state);
         if more {
-            self.arrived.notify_last();
+            self.queue.arrived.notify_last();
         }
-        let mut names: Vec<_> = jobs.iter().filter_map(|job| job.name().cloned()).collect();
-        names.dedup();
-        Some(Load { queue: Arc::clone(self), jobs, names, kind })
+    }
+}
+
+/// Where an answer goes.
+#[derive(Debug)]
+pub(crate) struct Reply<T> {
+    answer: oneshot::Sender<(Result<T, PgError>, Receipt)>,
+    /// Lanes are in this order.
+    since: Instant,
+    /// The caller's deadline.
+    pub(crate) until: Instant,
+    is_sent: Arc<AtomicBool>,
+}
+
+impl<T> Reply<T> {
+    pub(crate) fn send(self, answer: Result<T, PgError>) {
+        self.send_in_batch(answer, None);
+    }
+
+    pub(crate) fn send_in_batch(self, answer: Result<T, PgError>, receipt: Receipt) {
+        // The caller may have gone.
+        drop(self.answer.send((answer, receipt)));
+    }
+
+    /// A request that is sent after its deadline would cost the connection.
+    fn is_wanted(&self, now: Instant) -> bool {
+        !self.answer.is_closed() && now < self.until
+    }
+
+    pub(crate) fn note_sent(&self) {
+        self.is_sent.store(true, Ordering::Relaxed);
+    }
+}
+
+/// A statement that is not batched.
+#[derive(Debug)]
+pub(crate) struct Query {
+    pub(crate) statement: String,
+    pub(crate) parameters: Vec<Value>,
+}
+
+/// A parameter of it.
+#[derive(Clone, Debug)]
+pub(crate) enum Value {
+    Text(String),
+    Number(i64),
+    Numbers(Vec<i64>),
+    Bool(bool),
+}
+
+#[derive(Debug)]
+pub(crate) enum Job {
+    Call(Call, Reply<Answer>),
+    /// The same, alone, and waiting for its row.
+    Blocking(Call, Reply<Answer>),
+    Query(Query, Reply<Vec<Row>>),
+    /// Only checks that there is a connection.
+    Connect(Reply<()>),
+}
+
+impl Job {
+    fn name(&self) -> Option<&LockName> {
+        match self {
+            Self::Call(call, _) | Self::Blocking(call, _) => Some(&call.name),
+            Self::Query(..) | Self::Connect(_) => None,
+        }
+    }
+
+    /// The owner of a batched request about a share.
+    fn sharer(&self) -> Option<OwnerId> {
+        match self {
+            Self::Call(call, _) if !call.share.is_exclusive() => Some(call.owner),
+            _ => None,
+        }
+    }
+
+    fn is_wanted(&self, now: Instant) -> bool {
+        match self {
+            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.is_wanted(now),
+            Self::Query(_, reply) => reply.is_wanted(now),
+            Self::Connect(reply) => reply.is_wanted(now),
+        }
+    }
+
+    fn since(&self) -> Instant {
+        match self {
+            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.since,
+            Self::Query(_, reply) => reply.since,
+            Self::Connect(reply) => reply.since,
+        }
+    }
+
+    pub(crate) fn fail(self, error: PgError) {
+        match self {
+            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.send(Err(error)),
+            Self::Query(_, reply) => reply.send(Err(error)),
+            Self::Connect(reply) => reply.send(Err(error)),
+        }
+    }
+}
+
+/// Jobs of one kind may share a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// Alone, and waiting for its row. One at a time, so that the other connection stays free.
+    Blocking,
+    /// Alone.
+    Query,
+    Acquire,
+    /// Apart from those that acquire, since these need not wait for the disk.
+    Release,
+    /// The release of a queue entry or a provisional grant. Such a grant ends soon, so it skips the other releases.
+    Leave,
+    /// Thousands may come at once, and other calls must not wait for all of them.
+    Renewal,
+    /// All requests about shares. Those of one name go together.
+    Sharing,
+}
+
+impl Kind {
+    const ALL: [Self; 7] = [
+        Self::Blocking,
+        Self::Query,
+        Self::Acquire,
+        Self::Release,
+        Self::Leave,
+        Self::Renewal,
+        Self::Sharing,
+    ];
+
+    fn of(job: &Job) -> Self {
+        match job {
+            Job::Blocking(..) => Self::Blocking,
+            Job::Query(..) | Job::Connect(_) => Self::Query,
+            Job::Call(call, _) if !call.share.is_exclusive() => Self::Sharing,
+            Job::Call(call, _) => match call.operation {
+                Operation::Acquire { .. } => Self::Acquire,
+                Operation::Release { ends_us: Some(_) } => Self::Release,
+                Operation::Release { ends_us: None } => Self::Leave,
+                Operation::Renew { .. } => Self::Renewal,
+                Operation::Downgrade => Self::Sharing,
+            },
+        }
+    }
+
+    fn rows_max(self) -> usize {
+        match self {
+            Self::Blocking | Self::Query => 1,
+            Self::Acquire | Self::Release | Self::Leave => ROWS_MAX,
+            Self::Renewal => RENEWALS_MAX,
+            Self::Sharing => SHARES_MAX,
+        }
+    }
+}
+
+/// Each name that is in a lane or in flight.
+type Chains = HashMap<LockName, Chain>;
+
+/// The further requests for a name. They keep their order.
+#[derive(Debug, Default)]
+struct Chain {
+    behind: VecDeque<Job>,
+    /// Whether the request before them is in flight. Otherwise it is in its lane.
+    is_in_flight: bool,
+}
+
+fn is_free(job: &Job, names: &Chains) -> bool {
+    job.name().and_then(|name| names.get(name)).is_none_or(|chain| !chain.is_in_flight)
+}
+
+/// The jobs of one kind, each about a name of its own.
+#[derive(Debug)]
+struct Lane {
+    kind: Kind,
+    waiting: VecDeque<Job>,
+    /// Whether the last batch of this lane is in flight.
+    is_taken: bool,
+    /// The number of this lane's last turn.
+    turn: u64,
+}
+
+impl Lane {
+    fn new(kind: Kind) -> Self {
+        Self { kind, waiting: VecDeque::new(), is_taken: false, turn: 0 }
+    }
+
+    fn can_go(&self, names: &Chains) -> bool {
+        match self.kind {
+            Kind::Blocking => !self.is_taken && self.waiting.iter().any(|job| is_free(job, names)),
+            _ => !self.waiting.is_empty(),
+        }
     }
 }
 
@@ -469,12 +484,12 @@ mod tests {
             _ => Operation::Release { ends_us: Some(1) },
         };
         let share = if kind == Kind::Sharing { Share::Shared } else { Share::Exclusive };
-        let ask = Call { name: name.parse().unwrap(), owner, share, operation };
+        let call = Call { name: name.parse().unwrap(), owner, share, operation };
         let job = if kind == Kind::Blocking { Job::Blocking } else { Job::Call };
-        queue
-            .state
-            .lock()
-            .add(job(ask, Reply { answer, since: Instant::now(), until, is_sent: Arc::default() }));
+        queue.state.lock().add(job(
+            call,
+            Reply { answer, since: Instant::now(), until, is_sent: Arc::default() },
+        ));
         asked
     }
 

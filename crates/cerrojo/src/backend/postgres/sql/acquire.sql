@@ -4,6 +4,94 @@
 -- polls; else it waits, and is told there. `asked` is the asker's own time. `until_us`: when the server's clock shows more than that many
 -- microseconds since the epoch, the asker has given up, and nothing is done: every outcome is then `late`. `patience_ms`: see lock_begin.
 -- `table_oid`: what lock_about has said: tables that were made anew are another store, and grant nothing to clients that know the old one.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_acquire"(
+    names text[], owners uuid[], ttls_ms bigint[], identities text[], channels text[], asked bigint[], table_oid bigint, until_us bigint,
+    patience_ms bigint,
+    OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
+)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+AS $$
+DECLARE
+    answer "cerrojo"."lock_answer";
+    is_alone boolean := cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed';
+    is_lasting boolean;
+    making_ms text := '50';
+    ignored text;
+    ask record;
+BEGIN
+    IF table_oid <> '"cerrojo"."lock"'::regclass::oid::bigint THEN
+        RAISE EXCEPTION 'these tables are another store than those that were greeted' USING ERRCODE = 'CR006';
+    END IF;
+    -- One name that is free is usual: a statement that also does what lock_begin does takes two thirds of the time. It locks the row first, and updates it as it
+    -- is by then: a token is taken under that lock.
+    IF is_alone THEN
+        ignored := set_config('lock_timeout', '1000', true);
+        clock_us := extract(epoch FROM clock_timestamp()) * 1000000;
+        UPDATE "cerrojo"."lock" l
+        SET owner = owners[1], token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
+            expires_at = clock_timestamp() + ttls_ms[1] * interval '1 ms', ttl_ms = ttls_ms[1], broken = false,
+            identity = identities[1]
+        WHERE clock_us <= until_us AND l.name = (
+            SELECT f.name FROM "cerrojo"."lock" f
+            WHERE f.name = names[1] AND NOT f.waiting AND (f.owner IS NULL OR f.expires_at <= clock_timestamp())
+                AND EXISTS (SELECT FROM "cerrojo"."lock_life" s WHERE s.one AND s.life = "cerrojo"."lock_life"())
+            FOR UPDATE SKIP LOCKED)
+        RETURNING '{1}'::bigint[], '{granted}'::text[], ARRAY[l.token], ARRAY["cerrojo"."lock_micros"(l.expires_at)::text]
+        INTO requests, outcomes, tokens, held;
+        IF FOUND THEN
+            PERFORM "cerrojo"."lock_end"(true);
+            RETURN;
+        END IF;
+    END IF;
+    clock_us := "cerrojo"."lock_begin"(names[1], patience_ms);
+    IF clock_us > until_us THEN
+        SELECT array_agg(r.request), array_agg('late'::text), array_agg(NULL::bigint), array_agg(NULL::text)
+        INTO requests, outcomes, tokens, held FROM unnest(names) WITH ORDINALITY AS r (name, request);
+        RETURN;
+    END IF;
+    -- The same for many.
+    IF NOT is_alone THEN
+        WITH free AS (
+            SELECT r.* FROM unnest(names, owners, ttls_ms, identities) WITH ORDINALITY AS r (name, owner, ttl_ms, identity, request)
+            JOIN "cerrojo"."lock" l ON l.name = r.name
+            WHERE NOT l.waiting AND (l.owner IS NULL OR l.expires_at <= clock_timestamp())
+            FOR UPDATE OF l SKIP LOCKED),
+        granted AS (
+            UPDATE "cerrojo"."lock" l
+            SET owner = f.owner, token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
+                expires_at = clock_timestamp() + f.ttl_ms * interval '1 ms', ttl_ms = f.ttl_ms, broken = false,
+                identity = f.identity
+            FROM free f WHERE l.name = f.name
+            RETURNING f.request, l.token, "cerrojo"."lock_micros"(l.expires_at)::text AS ends)
+        SELECT array_agg(g.request), array_agg('granted'::text), array_agg(g.token), array_agg(g.ends)
+        INTO requests, outcomes, tokens, held FROM granted g;
+    END IF;
+    IF cardinality(requests) = cardinality(names) THEN
+        PERFORM "cerrojo"."lock_end"(true);
+        RETURN;
+    END IF;
+    is_lasting := requests IS NOT NULL;
+    FOR ask IN
+        SELECT * FROM unnest(names, owners, ttls_ms, identities, channels, asked) WITH ORDINALITY
+            AS r (name, owner, ttl_ms, identity, channel, asked, request)
+        WHERE requests IS NULL OR r.request <> ALL (requests) ORDER BY r.name
+    LOOP
+        answer := "cerrojo"."lock_ask"(
+            ask.name, ask.owner, ask.ttl_ms, ask.identity, ask.channel, ask.asked, making_ms);
+        -- Once for all that are being made: the other names of the batch are not delayed.
+        IF answer.outcome = 'busy' THEN
+            making_ms := '1';
+        END IF;
+        requests := requests || ask.request;
+        outcomes := outcomes || answer.outcome;
+        tokens := tokens || answer.token;
+        held := held || answer.held;
+        is_lasting := is_lasting OR answer.outcome <> 'held';
+    END LOOP;
+    PERFORM "cerrojo"."lock_end"(is_lasting);
+END
+$$;
 
 -- One name that was not simply free. A row that another client is making is waited for for `making_ms`.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_ask"(
@@ -95,94 +183,5 @@ BEGIN
     WHERE l.name = of_name
     RETURNING l.token, "cerrojo"."lock_micros"(l.expires_at) INTO granted.token, granted.held;
     RETURN granted;
-END
-$$;
-
-CREATE OR REPLACE FUNCTION "cerrojo"."lock_acquire"(
-    names text[], owners uuid[], ttls_ms bigint[], identities text[], channels text[], asked bigint[], table_oid bigint, until_us bigint,
-    patience_ms bigint,
-    OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
-)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
-    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
-AS $$
-DECLARE
-    answer "cerrojo"."lock_answer";
-    is_alone boolean := cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed';
-    is_lasting boolean;
-    making_ms text := '50';
-    ignored text;
-    ask record;
-BEGIN
-    IF table_oid <> '"cerrojo"."lock"'::regclass::oid::bigint THEN
-        RAISE EXCEPTION 'these tables are another store than those that were greeted' USING ERRCODE = 'CR006';
-    END IF;
-    -- One name that is free is usual: a statement that also does what lock_begin does takes two thirds of the time. It locks the row first, and updates it as it
-    -- is by then: a token is taken under that lock.
-    IF is_alone THEN
-        ignored := set_config('lock_timeout', '1000', true);
-        clock_us := extract(epoch FROM clock_timestamp()) * 1000000;
-        UPDATE "cerrojo"."lock" l
-        SET owner = owners[1], token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
-            expires_at = clock_timestamp() + ttls_ms[1] * interval '1 ms', ttl_ms = ttls_ms[1], broken = false,
-            identity = identities[1]
-        WHERE clock_us <= until_us AND l.name = (
-            SELECT f.name FROM "cerrojo"."lock" f
-            WHERE f.name = names[1] AND NOT f.waiting AND (f.owner IS NULL OR f.expires_at <= clock_timestamp())
-                AND EXISTS (SELECT FROM "cerrojo"."lock_life" s WHERE s.one AND s.life = "cerrojo"."lock_life"())
-            FOR UPDATE SKIP LOCKED)
-        RETURNING '{1}'::bigint[], '{granted}'::text[], ARRAY[l.token], ARRAY["cerrojo"."lock_micros"(l.expires_at)::text]
-        INTO requests, outcomes, tokens, held;
-        IF FOUND THEN
-            PERFORM "cerrojo"."lock_end"(true);
-            RETURN;
-        END IF;
-    END IF;
-    clock_us := "cerrojo"."lock_begin"(names[1], patience_ms);
-    IF clock_us > until_us THEN
-        SELECT array_agg(r.request), array_agg('late'::text), array_agg(NULL::bigint), array_agg(NULL::text)
-        INTO requests, outcomes, tokens, held FROM unnest(names) WITH ORDINALITY AS r (name, request);
-        RETURN;
-    END IF;
-    -- The same for many.
-    IF NOT is_alone THEN
-        WITH free AS (
-            SELECT r.* FROM unnest(names, owners, ttls_ms, identities) WITH ORDINALITY AS r (name, owner, ttl_ms, identity, request)
-            JOIN "cerrojo"."lock" l ON l.name = r.name
-            WHERE NOT l.waiting AND (l.owner IS NULL OR l.expires_at <= clock_timestamp())
-            FOR UPDATE OF l SKIP LOCKED),
-        granted AS (
-            UPDATE "cerrojo"."lock" l
-            SET owner = f.owner, token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
-                expires_at = clock_timestamp() + f.ttl_ms * interval '1 ms', ttl_ms = f.ttl_ms, broken = false,
-                identity = f.identity
-            FROM free f WHERE l.name = f.name
-            RETURNING f.request, l.token, "cerrojo"."lock_micros"(l.expires_at)::text AS ends)
-        SELECT array_agg(g.request), array_agg('granted'::text), array_agg(g.token), array_agg(g.ends)
-        INTO requests, outcomes, tokens, held FROM granted g;
-    END IF;
-    IF cardinality(requests) = cardinality(names) THEN
-        PERFORM "cerrojo"."lock_end"(true);
-        RETURN;
-    END IF;
-    is_lasting := requests IS NOT NULL;
-    FOR ask IN
-        SELECT * FROM unnest(names, owners, ttls_ms, identities, channels, asked) WITH ORDINALITY
-            AS r (name, owner, ttl_ms, identity, channel, asked, request)
-        WHERE requests IS NULL OR r.request <> ALL (requests) ORDER BY r.name
-    LOOP
-        answer := "cerrojo"."lock_ask"(
-            ask.name, ask.owner, ask.ttl_ms, ask.identity, ask.channel, ask.asked, making_ms);
-        -- Once for all that are being made: the other names of the batch are not delayed.
-        IF answer.outcome = 'busy' THEN
-            making_ms := '1';
-        END IF;
-        requests := requests || ask.request;
-        outcomes := outcomes || answer.outcome;
-        tokens := tokens || answer.token;
-        held := held || answer.held;
-        is_lasting := is_lasting OR answer.outcome <> 'held';
-    END LOOP;
-    PERFORM "cerrojo"."lock_end"(is_lasting);
 END
 $$;
