@@ -13,6 +13,15 @@
 //! The table with an owner and an expiry is folklore. The queue with its provisional hand-over, the tokens and the
 //! guarded transaction are our own.
 
+// An acquire goes through `backend.rs`, `requests.rs`, `worker.rs`, `batch.rs` and `sql/acquire.sql`. The tables are in
+// `sql/tables.sql`. The SQL functions follow these rules:
+//
+// * One statement locks the row, and the next sees all earlier commits. This needs READ COMMITTED. A single statement would take
+//   its snapshot before the row lock, and a release would then miss a new waiter.
+// * A batch skips locked rows, and answers `busy` for them. Waiting would delay all its names, and NOWAIT would abort them.
+// * No request needs session state, so all pass a pooler in transaction mode.
+// * Plans are generic and use no sequential scan, so a plan for an empty table also suits a million rows.
+
 mod backend;
 mod batch;
 mod client;

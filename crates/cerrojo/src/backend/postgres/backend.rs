@@ -288,11 +288,19 @@ fn refused(request: &Request, held: &Held) -> Acquired<PostgresLease> {
 impl Postgres {
     /// Connects to the store that a URL names.
     ///
-    /// `postgres://[user[:password]@][host[:port]][/database][?option=value&...]`, or keywords and values
-    /// (`host=db user=app dbname=app`), as libpq reads them. With several hosts, the one that accepts writes is used.
-    /// Besides the driver's options there are `sslmode` with the meanings of libpq, `sslrootcert`, `sslcert`, `sslkey`,
-    /// `passfile`, and those of [`Postgres::builder`]: `schema`, `table`, `listen` (`yes`, `no` or `host:port`),
-    /// `call_limit_ms`.
+    /// The URL is `postgres://[user[:password]@][host[:port]][/database][?option=value&...]`, or keywords and values (`host=db
+    /// user=app dbname=app`), as libpq reads them. With several hosts, the one that accepts writes is used.
+    ///
+    /// * The store's own options are those of [`Builder`]: `schema`, `table`, `listen` (`yes`, `no` or `host:port`),
+    ///   `call_limit_ms`.
+    /// * These have libpq's meaning: `sslmode`, `sslrootcert`, `sslcert`, `sslkey`, `service`, `servicefile`, `passfile`. A host
+    ///   that has no line in the passfile gets the first host's password.
+    /// * These go to the driver: `host`, `hostaddr`, `port`, `user`, `password`, `dbname`, `options`, `application_name`,
+    ///   `target_session_attrs`, `channel_binding`, `load_balance_hosts`, `sslnegotiation` (`direct` needs PostgreSQL 17).
+    /// * These are ignored: `client_encoding`, `fallback_application_name`, `gssencmode` (except `require`), `gssdelegation`,
+    ///   `gsslib`, `keepalives_count`, `krbsrvname`, `min_protocol_version`, `max_protocol_version`, `sslcompression`,
+    ///   `ssl_min_protocol_version` (up to TLSv1.2).
+    /// * Options that the driver does not know, such as `sslcrl` and `require_auth`, are refused.
     ///
     /// The tables must exist: [`Builder::init`] creates them.
     ///

@@ -68,7 +68,7 @@ pub(crate) enum Answer {
     Gone(CurrentHolder),
     /// Another transaction holds the row: retry.
     Busy,
-    /// It reached the store after its time limit, or its clock has jumped: nothing was done, ask again.
+    /// The call arrived after its time limit, or the server's clock has jumped. Nothing was done: retry.
     Late,
 }
 
@@ -134,7 +134,7 @@ const FUNCTIONS: [Function; 5] = [
     Function { name: "sharing", arrays: 7, numbers: 3 },
 ];
 
-/// How many arguments one takes: arrays first, then the last so many of the batch's numbers.
+/// An SQL function. Its arguments are the first `arrays` of [`Columns::arrays`], and the last `numbers` of the batch's numbers.
 #[derive(Clone, Copy)]
 struct Function {
     name: &'static str,
@@ -142,7 +142,7 @@ struct Function {
     numbers: usize,
 }
 
-/// Up to as many requests as a worker takes. Only shares may have a name in common.
+/// The calls of one statement, sorted by SQL function. Only calls about shares may have a name in common.
 struct Batch {
     columns: [Columns; 5],
     size: usize,
@@ -151,7 +151,7 @@ struct Batch {
 
 /// The parameters of a whole batch.
 struct BatchOptions {
-    /// The tables that are to grant.
+    /// The lock table's OID. A table that was created anew is another store, and refuses the batch.
     table: i64,
     /// Until when grants may be made, by the server's clock.
     until_us: i64,
@@ -165,7 +165,7 @@ impl Batch {
         let numbers = [options.table, options.until_us, row_wait_ms];
         let mut batch = Self { columns: Default::default(), size: calls.len(), numbers };
         let mut order: Vec<_> = calls.iter().enumerate().collect();
-        // All batches go through names in the same order.
+        // All batches take their names in the same order, so their inserts cannot deadlock.
         order.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
         let [acquire, renew, give_back, release, sharing] = &mut batch.columns;
         for (index, call) in order {
@@ -185,11 +185,12 @@ impl Batch {
         all.filter(|(_, (_, columns))| !columns.indexes.is_empty()).map(|(at, (f, c))| (at, f, c))
     }
 
-    /// Which functions it asks: the same ones have the same statement.
+    /// The SQL functions that the batch calls, as a bit set. Batches with equal sets have the same statement.
     fn functions(&self) -> u8 {
         self.used().fold(0, |set, (at, ..)| set | (1 << at))
     }
 
+    /// For acquires: `SELECT 0 AS function, * FROM "cerrojo"."lock_acquire"($1, $2::uuid[], ...)`.
     fn statement(&self, names: &Names) -> String {
         let mut text = String::new();
         let mut next = 1;
@@ -386,7 +387,7 @@ impl ToSql for Owners {
 pub(crate) enum CurrentHolder {
     Holder(Held),
     Nobody,
-    /// Stores that an earlier version has made do not say it.
+    /// A store of an earlier release does not report the holder.
     Unknown,
 }
 

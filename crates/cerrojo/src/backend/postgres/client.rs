@@ -20,7 +20,7 @@ use crate::{
 
 /// The shortest time limit of a renewal, so that a slow server is not burdened with reconnects.
 const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(250);
-/// The pause between requests while another transaction holds the row.
+/// The pauses between retries while another transaction holds the row.
 pub(super) const BUSY: Pauses = Pauses::millis(5, 100);
 
 /// See [`PgClient::need_shares`].
@@ -31,7 +31,7 @@ pub(super) const FOR_SHARES: &str = "for readers and permits";
 pub(super) struct Whose<'a> {
     pub(super) name: &'a LockName,
     pub(super) owner: OwnerId,
-    /// See [`Call::share`]. A wrong belief costs only time.
+    /// The share that the owner is believed to have. A wrong belief costs only time.
     pub(super) share: Share,
 }
 
@@ -83,8 +83,8 @@ impl PgClient {
         }
     }
 
-    /// Retries while the row is busy, within `limit`. The last attempt also has time for its answer: a timeout closes
-    /// the connection, and fails other requests too.
+    /// Retries a call whose row is busy, or that came late, after 5 to 100 ms. It gives up when a quarter of `limit` is left, so
+    /// that the last attempt has time for its answer: a timeout closes the connection, and fails other calls too.
     async fn ask_until_free(
         &self,
         call: Call,
@@ -146,6 +146,8 @@ impl PgClient {
         lost_unless(matches!(answer, Answer::Released), whose.name)
     }
 
+    /// Releases the lease. If it was renewed meanwhile, retries at once with its new end. The locker ends these retries after 5
+    /// s.
     pub(super) async fn release_whole(
         &self,
         whose: Whose<'_>,
@@ -159,7 +161,7 @@ impl PgClient {
         }
     }
 
-    /// The same, unless it has been renewed since `ends_us`.
+    /// Removes the owner's lease or queue entry, unless the lease has been renewed since it had the end `ends_us`.
     pub(super) async fn release_once(
         &self,
         whose: Whose<'_>,

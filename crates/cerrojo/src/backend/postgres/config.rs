@@ -95,6 +95,13 @@ impl Builder {
     }
 
     /// How long a call may take before its outcome is unknown, 2 s by default; from 10 ms to 1 minute.
+    ///
+    /// After that time the connection is dropped. The call is then cancelled in the server, 1.5 s after it was sent at the
+    /// earliest, and closing the locker waits for this. Other limits follow from this one:
+    ///
+    /// * A renewal gets a sixth of the TTL if that is shorter, but is not shortened below 250 ms.
+    /// * Connecting and [`Builder::init`] get at least 5 s.
+    /// * `TCP_USER_TIMEOUT` is the call limit. Two keepalive probes start after the same time, or after 1 s if that is longer.
     #[must_use]
     pub fn call_limit(self, limit: Duration) -> Self {
         self.try_set(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config }))
@@ -129,7 +136,8 @@ pub enum Listen {
     /// transaction mode, waiters poll and one warning is logged.
     #[default]
     Here,
-    /// By LISTEN on a connection to the server itself, bypassing the pooler that the other connections use.
+    /// By LISTEN on a connection to the server itself, bypassing the pooler that the other connections use. It uses the same
+    /// login, database and `sslmode`.
     At {
         /// Its host name, or the folder of its socket.
         host: String,
@@ -141,7 +149,7 @@ pub enum Listen {
     No,
 }
 
-/// Everything that a store is made of.
+/// All settings of a store.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     /// The driver's own settings. Its `Debug` hides the password.
@@ -174,7 +182,7 @@ impl Config {
         Self { server: hosts::moved(&self.server, &host, *port, self.tls.mode), ..self.clone() }
     }
 
-    /// How long connecting may take: a server forks, and checks a password, for each.
+    /// How long connecting may take. The server forks and checks a password for each connection.
     pub(crate) fn dial_limit(&self) -> Duration {
         self.call_limit.max(crate::spi::CALL_LIMIT)
     }

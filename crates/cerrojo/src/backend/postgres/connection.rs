@@ -47,11 +47,11 @@ pub(crate) struct Connection {
     driver: tokio_postgres::Connection<Socket, Stream>,
     inbox: Inbox,
     tls: MakeRustlsConnect,
-    /// Of the server's WAL; 0 for a standby.
+    /// The server's WAL timeline; 0 for a standby.
     pub(crate) timeline: i64,
-    /// Not through a pooler.
+    /// Whether the connection leads to the server itself, not to a pooler.
     is_direct: bool,
-    /// The server has said that it ends the connection, and works on nothing of it.
+    /// Whether the server has announced the end of the connection, so that no request of it is still running.
     is_over: bool,
 }
 
@@ -163,7 +163,7 @@ impl Connection {
         if self.inbox.is_unconfirmed { Err(PgError::Unconfirmed) } else { Ok(answer) }
     }
 
-    /// Rows, in one round trip and without a named statement.
+    /// Runs a query in one round trip, without a named statement.
     pub(crate) async fn query(
         &mut self,
         end: Instant,
@@ -176,7 +176,7 @@ impl Connection {
         .await
     }
 
-    /// The same for a frequent statement. It is prepared, except behind a pooler, which may switch connections.
+    /// Runs a frequent query. It is prepared at its fourth use, except behind a pooler, which may switch connections.
     pub(crate) async fn query_cached(
         &mut self,
         end: Instant,
@@ -198,7 +198,7 @@ impl Connection {
         .await
     }
 
-    /// In one round trip, so that it takes no longer than the query alone.
+    /// Runs a query and prepares it in one round trip, so that preparing costs no time.
     async fn query_and_prepare(
         &mut self,
         end: Instant,
@@ -216,7 +216,7 @@ impl Connection {
         .await
     }
 
-    /// Several statements without answers.
+    /// Runs several statements that return no rows.
     pub(crate) async fn run(&mut self, end: Instant, statements: &str) -> Result<(), PgError> {
         self.drive(end, |client| async move {
             client.batch_execute(statements).await.map_err(PgError::Call)
@@ -316,7 +316,7 @@ fn is_shut_out(error: &tokio_postgres::Error) -> bool {
 /// The server's WAL timeline (0 for a standby), and whether the connection is direct, without a pooler.
 async fn timeline(client: &Client) -> Result<(i64, bool), PgError> {
     let statement = include_str!("sql/timeline.sql");
-    // A pooler connects only then.
+    // A pooler connects to the server only at the first query, so this error counts as a failure to connect.
     let rows = client.query_typed(statement, &[] as &[(_, Type)]).await.map_err(PgError::Dial)?;
     let row = rows.first().ok_or_else(|| CallError::Answer("no timeline".to_owned()))?;
     let process = row.try_get("process").map_err(PgError::Call)?;
@@ -339,14 +339,14 @@ impl CachedStatement {
         Self { text, prepared: None, asked: 0 }
     }
 
-    /// Whether it is to be prepared now.
+    /// Counts a use, and returns whether the statement should be prepared now.
     fn is_worth_preparing(&mut self) -> bool {
         self.asked = self.asked.saturating_add(1);
         self.prepared.is_none() && self.asked >= PREPARED_AT
     }
 }
 
-/// The schema that this version makes, and knows how to use.
+/// The schema version. It stays 1, because format 1 clients refuse any other. A client finds newer functions in the catalog.
 pub(crate) const VERSION: i32 = 1;
 
 /// The result of the handshake.
@@ -367,7 +367,7 @@ pub(crate) struct StoreInfo {
 /// Refuses a missing store, one of another version or cluster, a standby, and an encoding that would fold names.
 async fn identify(client: &Client, names: &Names) -> Result<StoreInfo, PgError> {
     let statement = names.fill_in(include_str!("sql/greet.sql"));
-    // A pooler connects only then.
+    // A pooler may connect to the server only for this query, so this error counts as a failure to connect.
     let rows = client.query_typed(&statement, &[] as &[(_, Type)]).await.map_err(PgError::Dial)?;
     let row = rows.first().ok_or_else(|| PgError::NoStore(names.shown()))?;
     let version: i32 = row.try_get("version").map_err(PgError::Call)?;

@@ -117,7 +117,7 @@ pub(crate) const LOST: &str = "CR003";
 const NEWER: &str = "CR004";
 const OTHER_TABLES: &str = "CR006";
 
-/// Errors that no retry can mend.
+/// Errors that no retry can fix.
 const NEVER: [SqlState; 13] = [
     SqlState::INVALID_PASSWORD,
     SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
@@ -142,7 +142,7 @@ const LOGIN: [SqlState; 2] =
 const ANOTHER: [&str; 5] = ["25006", "42883", "42P01", "3F000", OTHER_TABLES];
 
 impl PgError {
-    /// The same while the tables are made.
+    /// Marks the error as one that occurred while the tables were being created.
     pub(crate) fn of_init(self) -> Self {
         match self {
             Self::Call(error) => Self::Init(error),
@@ -150,7 +150,7 @@ impl PgError {
         }
     }
 
-    /// The same from a server that has let us in before.
+    /// Marks the error as one of a reconnect. A refused login that has worked before is then worth retrying.
     pub(crate) fn later(self) -> Self {
         let is_of_login = match &self {
             Self::Passfile(_) => true,
@@ -160,7 +160,7 @@ impl PgError {
         if is_of_login { Self::LoginRevoked(Box::new(self)) } else { self }
     }
 
-    /// Whether the role may not do that.
+    /// Whether `init` has failed because the role lacks a privilege.
     pub(crate) fn lacks_right(&self) -> bool {
         matches!(self, Self::Init(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE))
     }
@@ -306,13 +306,13 @@ fn detail(error: &tokio_postgres::Error) -> String {
     }
 }
 
-/// Nothing was sent.
+/// The kind of a failure to connect. No request was sent, so the outcome is never unknown.
 fn kind_of_dial(error: &tokio_postgres::Error) -> ErrorKind {
     match error.code() {
         Some(code) if NEVER.contains(code) => ErrorKind::Invalid,
         Some(_) => ErrorKind::Unavailable,
         None if is_io_error(error) => ErrorKind::Unavailable,
-        // A name that TLS does not take, an authentication that is not offered: a setting.
+        // A wrong setting, such as a host name that TLS refuses, or an unsupported authentication method.
         None => ErrorKind::Invalid,
     }
 }
@@ -418,7 +418,7 @@ const NOT_PASSED_ON: [&str; 4] = [
 /// The routine in which the server stops waiting for synchronous standbys. Unlike the message, it is not translated.
 const GIVES_UP_STANDBYS: &str = "SyncRepWaitForLSN";
 
-/// Whether the statement that failed so may have been done.
+/// Whether a statement may have taken effect despite this error.
 fn is_unknown(error: &DbError) -> bool {
     is_unknown_code(error.code().code(), is_end(error), error.message())
 }
@@ -427,7 +427,7 @@ fn is_unknown(error: &DbError) -> bool {
 fn is_end(error: &DbError) -> bool {
     let is_fatal = match error.parsed_severity() {
         Some(severity) => matches!(severity, Severity::Fatal | Severity::Panic),
-        // A pooler says it in one form only.
+        // A pooler sends only the severity's text field.
         None => error.severity() == "FATAL",
     };
     is_fatal || error.code().code().starts_with("08")

@@ -24,9 +24,9 @@ use crate::{
     net::error::StoreError,
 };
 
-/// Of a transaction that has failed, COMMIT alone says that it went well; what stands before it is an error then.
+/// A bare COMMIT of a failed transaction reports success. The SELECT before it reports the failure.
 const COMMIT: &str = "SELECT; COMMIT";
-/// Writes to the log of changes and nowhere else: when this commit is on the synchronous standbys, all before it are.
+/// Writes only to the WAL. Once the synchronous standbys have this commit, they have all earlier ones.
 const FOLLOW: &str = "SELECT pg_catalog.pg_logical_emit_message(true, 'cerrojo', '') IS NULL";
 
 /// A transaction in the lock's own database, begun by [`Postgres::transaction`].
@@ -117,29 +117,30 @@ impl Postgres {
     /// Begins a transaction on your own connection that only the lock's holder can commit. It excludes other holders
     /// without any assumption about time, if all guarded data is in this database.
     ///
-    /// Its first statement takes the lock's row, with this very owner and token, FOR KEY SHARE. Nobody is granted the
-    /// lock until the transaction has ended, however long that takes and whatever the clocks say; renewals pass. A
-    /// client that is idle in it for longer than the lock's TTL, frozen or cut off, is disconnected by the server, and
-    /// has changed nothing. There are two exceptions: a client that freezes during COPY FROM STDIN, or while it reads a
-    /// large result over a unix socket. The server and all waiters then wait for that client.
+    /// Its first statement takes the lock's row, with this very owner and token, FOR KEY SHARE. Nobody is granted the lock until
+    /// the transaction has ended, however long that takes and whatever the clocks say; renewals pass. A client that is idle in it
+    /// for longer than the lock's TTL, frozen or cut off, is disconnected by the server, and has changed nothing. There are two
+    /// exceptions: a client that freezes during COPY FROM STDIN, or while it reads a large result over a unix socket. The server
+    /// and all waiters then wait for that client. `pg_terminate_backend` ends that wait.
     ///
-    /// Transactions of one grant take turns: this one waits for an earlier one that is still open, for as long as a
+    /// Transactions of one grant run one at a time: this one waits for an earlier one that is still open, for as long as a
     /// call may take, and sees what that one did. So after a commit without an answer, begin another transaction and
     /// read whether the first took effect.
     ///
-    /// Under a share, the transaction keeps that share until it has ended: no writer enters, and its permits stay taken.
-    /// Other shares come and go beside it. **A reader's transaction is read-only,** and waits for no other. A broken share
-    /// is refused. A downgrade waits for the writer's open transaction.
+    /// Under a share, the transaction keeps that share until it has ended, even past the TTL: no writer enters, and its permits
+    /// stay taken. Other shares come and go beside it. A holder of permits may write. **A reader's transaction is read-only,**
+    /// and waits for no other. It still needs the primary, because the guard locks rows. A broken share is refused. A downgrade
+    /// waits for the writer's open transaction, and fails after the call limit.
     ///
-    /// The connection is from the user's own client or pool, to the same database by a role that may use the locks, directly or by a pooler. The
-    /// transaction has the connection's default isolation level; for another, or to guard a transaction by two locks, there is [`Postgres::enter`].
-    /// One round trip, so no more than beginning it without a guard.
+    /// Use your own client or pool, connected to the locks' database with a role that may use the locks. A pooler in transaction
+    /// mode works too. The guard adds no round trip. The transaction has the connection's default isolation level. For another
+    /// level, or for two locks, use [`Postgres::enter`].
     ///
     /// ```no_run
     /// # async fn book(mut client: tokio_postgres::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// use cerrojo::{Locker, backend::postgres::Postgres};
+    /// use cerrojo::{FencedLocker, backend::postgres::Postgres};
     /// let store = Postgres::connect("postgres://app@db/app").await?;
-    /// let locks = Locker::new(store.clone());
+    /// let locks = FencedLocker::new(store.clone());
     ///
     /// let guard = locks.acquire("account/7").await?;
     /// let transaction = store.transaction(&guard, &mut client).await?;
@@ -173,7 +174,7 @@ impl Postgres {
         let mode = async {
             if is_reader { client.batch_execute("SET TRANSACTION READ ONLY").await } else { Ok(()) }
         };
-        // Each leaves right behind the one before it, and is refused if that was.
+        // The three statements are pipelined. If one fails, the server refuses those after it.
         let all = async {
             tokio::try_join!(biased; client.batch_execute("BEGIN"), execute(&guard, client), mode)
         };
@@ -183,8 +184,9 @@ impl Postgres {
 
     /// Guards a transaction that you have just begun. This must be its first statement.
     ///
-    /// For an isolation level of one's own, for a transaction that two locks guard, and where the driver's type is wanted. A statement sent
-    /// together with it, as by `tokio::try_join!`, costs no round trip more.
+    /// Use it for another isolation level, for several locks, or to get the driver's own transaction type. Enter several locks
+    /// before anything else, and always in the same order. A statement that is sent together with this call, as by
+    /// `tokio::try_join!`, costs no further round trip.
     ///
     /// A reader's claim leaves the transaction writable, so that it can take further guards and write under them. Send
     /// `SET TRANSACTION READ ONLY` after the last guard if it only reads. A writer's claim makes it read-only if the lease
@@ -263,8 +265,8 @@ impl PgClient {
         })
     }
 
-    /// Makes sure of a commit that took suspiciously long. The server answers with success when it is told to wait for its standbys no longer, and
-    /// the warning goes to the user's connection, where it is not ours to hear.
+    /// Confirms a slow commit by a second one. If an administrator cancels the wait for the standbys, the server still reports
+    /// success. Its warning goes to the user's connection, where this library cannot see it.
     async fn confirm(&self, start: Instant) -> Result<()> {
         if Instant::now().since(start) < self.call_limit {
             return Ok(());
@@ -318,9 +320,18 @@ const GUARD_SHARE: &str = "SELECT \"cerrojo\".\"lock_guard_share\"($1, $2::text:
 
 /// The statement that makes a transaction a [guarded](Postgres::transaction) one, and its three parameters.
 ///
-/// Send it first in the transaction, outside of any savepoint, to the lock's own database. Without a transaction around it, it
-/// guards nothing. If it fails, roll back. Time limits and the commit are your driver's: see `docs/operations/postgres.md`. Like
+/// Send it first in the transaction, outside of any savepoint, to the lock's own database. **Outside a transaction, it succeeds
+/// and guards nothing.** If it fails, roll back, and pass the server's error to [`refusal`](Self::refusal). Like
 /// [`Postgres::enter`], it leaves a reader's transaction writable.
+///
+/// Time limits and the commit are your driver's job:
+///
+/// * Set `lock_timeout`, because the statement waits for any open transaction of the same grant.
+/// * A commit that gets no answer may have happened.
+/// * After a failed statement, a driver may report a rollback as a successful commit.
+///
+/// With sqlx, pass `AssertSqlSafe(statement.sql())` to `sqlx::query` (in sqlx 0.8, the plain string), and bind the three
+/// parameters.
 #[derive(Clone)]
 pub struct GuardStatement {
     sql: String,

@@ -109,7 +109,7 @@ impl PgClient {
         holders.collect()
     }
 
-    /// Asked first, because the call of a missing function makes the client replace its connections.
+    /// Whether the store has this function. Calling a missing function would make the client replace its connections.
     async fn has_function(&self, function: &str) -> Result<bool, PgError> {
         let statement = format!(
             r#"SELECT 1 WHERE pg_catalog.to_regproc('"cerrojo"."lock_{function}"') IS NOT NULL"#
@@ -197,7 +197,7 @@ impl PgClient {
         PgError::Busy { name: name.as_str().to_owned(), by }
     }
 
-    /// All names, in steps.
+    /// Prunes all names, in steps.
     async fn prune(&self) -> Result<u64, PgError> {
         let (mut removed, mut after) = (0, String::new());
         loop {
@@ -220,7 +220,10 @@ fn is_meant(seen: Option<(i64, i64)>, held: &Held) -> bool {
 }
 
 impl PgClient {
-    /// Breaks the grants that the first read finds, and no later one. Returns the earliest. Retries while the row is busy.
+    /// Breaks the grants that the first read finds, and no later one. Returns the earliest.
+    ///
+    /// A busy row is retried after 5 to 100 ms, for the call limit. A lease that was renewed since it was read is retried at
+    /// once, and the locker ends those retries after 5 s.
     async fn break_until_free(
         &self,
         name: &LockName,
@@ -245,7 +248,7 @@ impl PgClient {
         }
     }
 
-    /// None when nobody has it.
+    /// Sends one break. `None`: nobody holds the lock.
     async fn break_once(
         &self,
         name: &LockName,
@@ -266,7 +269,7 @@ impl PgClient {
         read_answer(outcome, None, held).map(Some)
     }
 
-    /// The same for the lease of `holder`, or for all leases, in a store with shares.
+    /// Breaks the lease of `holder`, or all leases, in a store with shares. Returns the earliest lease that it has broken.
     async fn break_leases(
         &self,
         name: &LockName,
@@ -287,7 +290,8 @@ impl PgClient {
         }
     }
 
-    /// Reads again those that were renewed meanwhile, or have a guarded transaction. `meant` is in the order of tokens.
+    /// Breaks the leases `meant`, which are in the order of tokens. A lease that was renewed meanwhile, or has a guarded
+    /// transaction, is read again and retried after 5 to 100 ms, for the call limit.
     async fn revoke_all(
         &self,
         name: &LockName,

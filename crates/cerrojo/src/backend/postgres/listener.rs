@@ -1,4 +1,7 @@
 //! The listener: one connection that receives the notifications for all waiters of a store.
+//!
+//! It is separate from the workers' connections, where notifications would wait for batches and would not pass a pooler. It sends
+//! itself a test notification, because PgBouncer can accept LISTEN and deliver nothing.
 
 use std::{
     sync::{
@@ -124,6 +127,8 @@ impl ListenerState {
     }
 }
 
+/// Listens until the store is dropped. It reconnects after 50 ms, doubling up to 10 s. If the test notification does not arrive,
+/// it retries after 10 s, doubling up to 60 s. Waiters poll meanwhile.
 async fn listen(shared: Arc<ListenerState>, _running: OnDrop<impl FnOnce()>) {
     let mut pause = RECONNECT.0;
     loop {
@@ -174,7 +179,7 @@ async fn listen_once(shared: &Arc<ListenerState>) -> Stopped {
     connection.set_handler(handler(shared, &received));
     let start = Instant::now();
     let end = start + shared.config.call_limit;
-    // A new one, since the server may not have noticed the end of the last connection.
+    // Each connection has a new channel, because the server may not have noticed the end of the last connection.
     let channel = format!("cerrojo_{}", OwnerId::random().to_hex());
     if let Err(why) = connection.run(end, &format!("LISTEN \"{channel}\"")).await {
         connection::close(connection, start).await;
@@ -200,7 +205,8 @@ async fn listen_once(shared: &Arc<ListenerState>) -> Stopped {
 }
 
 /// Takes an advisory lock, by which the server sees when this connection has closed: see `lock_is_there`. Returns the channel
-/// that says so, or the plain one for a role without that right.
+/// that says so, or the plain one for a role without that right. `pg_stat_activity` would show the connection only to a role with
+/// more rights.
 async fn prove_presence(
     shared: &ListenerState,
     connection: &mut Connection,

@@ -22,7 +22,7 @@ use crate::runtime::mutex::Mutex;
 const MESSAGE_BYTES: usize = 16;
 const PROCESS_ID: std::ops::Range<usize> = 8..12;
 
-/// Whether the key is that of this process of the server.
+/// Whether the cancel key belongs to this process of the server.
 pub(crate) async fn is_key_of(process: i32, token: &CancelToken) -> bool {
     let recorder = Recorder::default();
     // The driver reveals the process id only in a cancel request.

@@ -114,12 +114,12 @@ impl Queue {
 struct State {
     lanes: [Lane; 7],
     names: Chains,
-    turns: u64,
+    batches: u64,
 }
 
 impl Default for State {
     fn default() -> Self {
-        Self { lanes: Kind::ALL.map(Lane::new), names: HashMap::new(), turns: 0 }
+        Self { lanes: Kind::ALL.map(Lane::new), names: HashMap::new(), batches: 0 }
     }
 }
 
@@ -161,9 +161,9 @@ impl State {
         let now = Instant::now();
         loop {
             let lanes = self.lanes.iter_mut().filter(|lane| lane.can_go(&self.names));
-            let lane = lanes.min_by_key(|lane| lane.turn)?;
-            self.turns += 1;
-            lane.turn = self.turns;
+            let lane = lanes.min_by_key(|lane| lane.last_batch)?;
+            self.batches += 1;
+            lane.last_batch = self.batches;
             let kind = lane.kind;
             let taken = match kind {
                 Kind::Blocking => Vec::from_iter(self.take_blocking(now)),
@@ -215,7 +215,7 @@ impl State {
         taken
     }
 
-    /// The first whose name is not under way. It goes before the other requests for that name, which may never end.
+    /// Takes the first blocking job whose name is not in flight. It overtakes the other calls for that name, which may never end.
     fn take_blocking(&mut self, now: Instant) -> Option<Job> {
         let [blocking, others @ ..] = &mut self.lanes;
         blocking.waiting.retain(|job| job.is_wanted(now));
@@ -269,7 +269,7 @@ impl Drop for Load {
 #[derive(Debug)]
 pub(crate) struct Reply<T> {
     answer: oneshot::Sender<(Result<T, PgError>, Receipt)>,
-    /// Lanes are in this order.
+    /// When the job was queued. Each lane is sorted by this time.
     since: Instant,
     /// The caller's deadline.
     pub(crate) until: Instant,
@@ -303,7 +303,7 @@ pub(crate) struct Query {
     pub(crate) parameters: Vec<Value>,
 }
 
-/// A parameter of it.
+/// A parameter of a [`Query`].
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     Text(String),
@@ -315,7 +315,7 @@ pub(crate) enum Value {
 #[derive(Debug)]
 pub(crate) enum Job {
     Call(Call, Reply<Answer>),
-    /// The same, alone, and waiting for its row.
+    /// A call that is sent alone, and waits in the server for its row.
     Blocking(Call, Reply<Answer>),
     Query(Query, Reply<Vec<Row>>),
     /// Only checks that there is a connection.
@@ -366,12 +366,12 @@ impl Job {
 /// Jobs of one kind may share a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// Alone, and waiting for its row. One at a time, so that the other connection stays free.
+    /// Calls that are sent alone and wait for their row. One runs at a time, so that the other connection stays free.
     Blocking,
-    /// Alone.
+    /// Statements that are not batched.
     Query,
     Acquire,
-    /// Apart from those that acquire, since these need not wait for the disk.
+    /// Releases are batched apart from acquires, because they need not wait for the disk.
     Release,
     /// The release of a queue entry or a provisional grant. Such a grant ends soon, so it skips the other releases.
     Leave,
@@ -439,13 +439,13 @@ struct Lane {
     waiting: VecDeque<Job>,
     /// Whether the last batch of this lane is in flight.
     is_taken: bool,
-    /// The number of this lane's last turn.
-    turn: u64,
+    /// The number of the last batch that was taken from this lane.
+    last_batch: u64,
 }
 
 impl Lane {
     fn new(kind: Kind) -> Self {
-        Self { kind, waiting: VecDeque::new(), is_taken: false, turn: 0 }
+        Self { kind, waiting: VecDeque::new(), is_taken: false, last_batch: 0 }
     }
 
     fn can_go(&self, names: &Chains) -> bool {

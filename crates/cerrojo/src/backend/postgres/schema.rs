@@ -16,11 +16,11 @@ use super::{
 };
 use crate::{Result, clock::Instant, net::error::StoreError, values::sql::Names};
 
-/// In the order in which they are applied.
+/// The SQL files, in the order in which they are applied.
 const FILES: [&str; 14] = [
     include_str!("sql/tables.sql"),
     include_str!("sql/life.sql"),
-    include_str!("sql/line.sql"),
+    include_str!("sql/steps.sql"),
     include_str!("sql/group.sql"),
     include_str!("sql/acquire.sql"),
     include_str!("sql/renew.sql"),
@@ -111,14 +111,14 @@ async fn is_up_to_date(config: &Config) -> Result<bool, PgError> {
     Ok(row.try_get::<_, i64>("missing").map_err(PgError::Call)? == 0)
 }
 
-/// One transaction that makes or upgrades it: one at a time, and never downwards.
+/// The transaction that creates or upgrades the schema. It waits for any other such transaction, and refuses a newer schema.
 fn transaction(names: &Names, quoted_roles: &[String]) -> String {
     let before = names.fill_in(REFUSE_NEWER).replace("SUPPORTED", &VERSION.to_string());
     let grants = names.grants(GRANT, quoted_roles);
     format!("BEGIN;\n{before}{}{grants}COMMIT;\n", text(names))
 }
 
-/// All of it, as a text that can be applied again at any time.
+/// The whole schema, as SQL that can be applied again at any time.
 fn text(names: &Names) -> String {
     names.fill_in(&FILES.concat())
 }

@@ -43,7 +43,7 @@ pub(crate) enum Mode {
     Require,
     /// Signed by a trusted authority.
     VerifyCa,
-    /// And for this very host.
+    /// Signed by a trusted authority, and issued for this host.
     VerifyFull,
 }
 
@@ -68,13 +68,13 @@ impl FromStr for Mode {
     }
 }
 
-/// Files in PEM form; without a root those that the system trusts.
+/// The TLS settings. The files are PEM. Without `root`, the system's authorities are trusted.
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
     pub(crate) mode: Mode,
     pub(crate) root: Option<PathBuf>,
     pub(crate) client: Option<(PathBuf, PathBuf)>,
-    /// Begun at once, without asking whether the server has it.
+    /// Whether TLS begins at once, without asking whether the server supports it.
     pub(crate) is_direct: bool,
 }
 
@@ -94,7 +94,7 @@ impl Tls {
             }
         };
         if self.is_direct {
-            // The server demands it there, so that nobody can lead such a connection to a server of another protocol.
+            // Direct TLS needs ALPN, so that nobody can redirect the connection to a server of another protocol.
             config.alpn_protocols = vec![b"postgresql".to_vec()];
         }
         Ok(MakeRustlsConnect::new(config))
@@ -151,7 +151,7 @@ struct Verifier {
 #[derive(Debug)]
 struct Authorities {
     certificates: Vec<CertificateDer<'static>>,
-    /// The same as webpki has them.
+    /// The certificates in the form that webpki needs.
     anchors: RootCertStore,
     checks_name: bool,
 }

@@ -32,7 +32,7 @@ use crate::{
     runtime::{backoff::Backoff, on_drop::OnDrop, process::spawn_confined},
 };
 
-/// While one has a batch under way, the other collects the next.
+/// While one worker waits for the server's disk, the other collects the next batch.
 const WORKERS: usize = 2;
 /// How long a reconnect waits for the other servers. It is short, because leases wait for the connection.
 const OTHERS_LIMIT_AGAIN: Duration = Duration::from_millis(250);
@@ -49,7 +49,7 @@ struct Worker {
     closing: Closing,
     store_changed: watch::Receiver<()>,
     backoff: Backoff,
-    /// The first of them prunes, now and then.
+    /// Only the first worker prunes.
     sweep: Option<Sweep>,
 }
 
@@ -215,7 +215,7 @@ fn answer_all(queue: &Queue, replies: Vec<Reply<Answer>>, answers: Result<Vec<An
     }
 }
 
-/// Answers whether the connection is of further use.
+/// Sends one query, and answers its caller. Returns whether the connection is still usable.
 async fn serve_query(connected: &mut Connected, query: &Query, reply: Reply<Vec<Row>>) -> bool {
     reply.note_sent();
     let parameters: Vec<Parameter<'_>> = query
@@ -312,7 +312,7 @@ impl Workers {
         self.shared.store.get().copied()
     }
 
-    /// Whether requests may name until when a lease runs, once there was a connection.
+    /// Whether a call may name the end of the lease that it means. False before the first connection.
     pub(crate) fn reports_ends(&self) -> bool {
         self.shared.reports_ends.load(Ordering::Relaxed)
     }
@@ -327,7 +327,7 @@ impl Workers {
         self.shared.has_shares.load(Ordering::Relaxed)
     }
 
-    /// Whether the store has them now. An upgrade needs no new connection, so an older store is asked each time.
+    /// Whether the store has readers and permits now. An upgrade needs no new connection, so an older store is asked each time.
     pub(crate) async fn has_shares(&self) -> Result<bool, PgError> {
         if self.had_shares() {
             return Ok(true);

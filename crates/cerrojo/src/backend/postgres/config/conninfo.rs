@@ -179,7 +179,7 @@ fn has_unencoded_login(head: &str) -> bool {
     host.contains('@') || path.rsplit_once('@').is_some_and(|(_, host)| host.contains('/'))
 }
 
-/// A weaker test, for a text that has already failed to parse.
+/// Whether an unencoded character in the login may be the reason why a URL could not be parsed.
 fn may_have_unencoded_login(text: &str) -> bool {
     let behind = text.split_once("://").map_or(text, |(_, behind)| behind);
     behind.split_once(['/', '?']).is_some_and(|(_, rest)| rest.contains('@'))
@@ -226,7 +226,7 @@ fn route(options: &mut UrlOptions, name: &str, value: &str) -> Parsed<Option<Str
     Ok(None)
 }
 
-/// None where it is empty, as in libpq.
+/// The path in an option. An empty value counts as none, as in libpq.
 fn path(options: &mut UrlOptions, name: &str) -> Option<PathBuf> {
     options.take(name).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
@@ -299,7 +299,7 @@ const OWN: [&str; 11] = [
     "sslkey",
 ];
 
-/// Those without an effect: keepalives follow the limit of a call, there is no GSSAPI, all text is UTF-8.
+/// The keywords without an effect: keepalives follow the call limit, there is no GSSAPI, and all text is UTF-8.
 const IDLE: [&str; 9] = [
     "client_encoding",
     "fallback_application_name",

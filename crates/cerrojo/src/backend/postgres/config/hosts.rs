@@ -11,7 +11,7 @@ pub(crate) const PORT: u16 = 5432;
 /// Where a socket is looked for when no host is given.
 pub(crate) const SOCKET_FOLDER: &str = "/var/run/postgresql";
 
-/// One for each host.
+/// One configuration for each host.
 pub(crate) fn each(server: &Config, mode: Mode) -> Vec<Config> {
     let (hosts, ports) = (server.get_hosts(), server.get_ports());
     if hosts.len() < 2 {
@@ -20,7 +20,7 @@ pub(crate) fn each(server: &Config, mode: Mode) -> Vec<Config> {
     let port = |at| ports.get(at).or(ports.first()).copied().unwrap_or(PORT);
     let mut servers: Vec<_> =
         hosts.iter().enumerate().map(|(at, host)| moved(server, host, port(at), mode)).collect();
-    // Where there are any, there is one for each host.
+    // If `hostaddr` is given, it has one address for each host.
     for (there, address) in servers.iter_mut().zip(server.get_hostaddrs()) {
         there.hostaddr(*address);
     }
@@ -38,7 +38,7 @@ pub(crate) fn ssl_mode(mode: Mode, host: Option<&Host>) -> SslMode {
     }
 }
 
-/// The same by another address.
+/// A copy of the configuration with another host and port.
 pub(crate) fn moved(server: &Config, host: &Host, port: u16, mode: Mode) -> Config {
     let mut there = Config::new();
     match host {

@@ -18,7 +18,7 @@ type Source = Box<dyn Fn() -> Result<String, SourceError> + Send + Sync>;
 
 #[derive(Clone, Default)]
 pub(crate) enum Password {
-    /// The one that the driver's configuration has, if any.
+    /// The password in the driver's configuration, if there is one.
     #[default]
     Settled,
     /// A file of the form of `.pgpass`, and the server that is looked for there.
@@ -167,14 +167,14 @@ struct Field {
     is_any: bool,
 }
 
-/// Each ends at a colon without a backslash before it, the password too.
+/// Splits a line at each colon that is not escaped. The password ends at such a colon too.
 fn fields(line: &str) -> Vec<Field> {
     let mut fields = vec![Field::default()];
     let mut chars = line.chars();
     while let Some(c) = chars.next() {
         let Some(field) = fields.last_mut() else { break };
         match c {
-            // The last of a line stands for itself.
+            // A backslash at the end of a line stands for itself.
             '\\' => field.text.push(chars.next().unwrap_or(c)),
             ':' => fields.push(Field::default()),
             '*' if field.text.is_empty() => {

@@ -1,9 +1,15 @@
--- Acquires a batch of names, each for its owner: an owner that holds it already is granted it again, with the same token, and as a renewal would.
+-- Acquires a batch of names, each for its owner. An owner that already holds its name gets a renewal, with the same token.
 --
--- One array for each column of the batch; names in order, each once. `channels`: NULL: the request does not wait; empty: it waits and
--- polls; else it waits, and is told there. `asked` is the asker's own time. `until_us`: when the server's clock shows more than that many
--- microseconds since the epoch, the asker has given up, and nothing is done: every outcome is then `late`. `patience_ms`: see lock_begin.
--- `table_oid`: what lock_about has said: tables that were made anew are another store, and grant nothing to clients that know the old one.
+-- One UPDATE grants each name whose row is free and has no waiters. It takes the token (lock_next_token) under the row's lock,
+-- and lock_end(true) makes the commit wait for the disk. All other names, including those without a row yet, go to lock_ask
+-- below.
+--
+-- Each array has one element for each request. The names are sorted, and each occurs once.
+-- * `channels`: the waiter's notification channel. It is empty for a waiter that polls, and NULL if the request does not wait.
+-- * `asked`: when the request was sent, by the client's clock.
+-- * `table_oid`: as lock_about has reported it. Recreated tables are another store, and grant nothing to clients of the old one.
+-- * `until_us`: the client's deadline by the server's clock, in microseconds since 1970. After it, every outcome is `late`.
+-- * `patience_ms`: see lock_begin.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_acquire"(
     names text[], owners uuid[], ttls_ms bigint[], identities text[], channels text[], asked bigint[], table_oid bigint, until_us bigint,
     patience_ms bigint,
@@ -93,7 +99,7 @@ BEGIN
 END
 $$;
 
--- One name that was not simply free. A row that another client is making is waited for for `making_ms`.
+-- Acquires one name that is new, held, busy or awaited. It waits up to `making_ms` for a row that another client is inserting.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_ask"(
     of_name text, by_owner uuid, for_ms bigint, as_identity text, on_channel text, at_asked bigint, making_ms text
 ) RETURNS "cerrojo"."lock_answer"

@@ -1,5 +1,5 @@
--- Takes a name from its holder, who is told; nothing is told when nobody has it. `at_once`: it is the next one's now; else no renewal is
--- taken any more.
+-- Breaks the lease of a name, and reports its holder. A free name gives no row. With `at_once` the next waiter gets the lock now.
+-- Otherwise the lease only refuses renewals.
 --
 -- `with_token`, `ends`: the lease that is meant, as an answer has told it. Another one, or one that has been renewed since then, stays: the answer is
 -- `renewed`, and tells how it stands. So a client that knows nothing yet looks by 0 and 0. NULL: whatever is there, also all shares.
@@ -54,7 +54,7 @@ BEGIN
 END
 $$;
 
--- The same for clients that do not say which lease they mean.
+-- lock_take_away for older clients, which do not say which lease they mean.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_break"(of_name text, at_once boolean) RETURNS SETOF "cerrojo"."lock_answer"
 LANGUAGE sql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT a.* FROM "cerrojo"."lock_take_away"(of_name, at_once, NULL, NULL) a $$;

@@ -1,7 +1,9 @@
 -- The shares of one name: its group. For the other functions alone: the caller has locked the name's row.
 --
--- The row in "lock" stands for the group. It has an owner that no client knows, and lasts as long as the longest share. So a function that knows
--- no shares sees the name as taken. A share counts only while the row has that very owner, and the owner changes only under FOR UPDATE.
+-- The row in "lock" stands for the group. It has an owner that no client knows, and lasts as long as the longest share. So a
+-- function that knows no shares sees the name as taken. A share counts only while the row has that very owner, and the owner
+-- changes only under FOR UPDATE. A grant within the group locks the row only FOR NO KEY UPDATE, so it passes the guarded
+-- transactions of other shares.
 
 -- Readers have the total 0.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_total"(share text) RETURNS integer

@@ -9,29 +9,35 @@
 -- is not the owner's by this very token; the error's hint says which store this is. Otherwise nobody is granted the lock until the transaction has ended, whatever the clocks say: a grant
 -- locks the row FOR UPDATE, which waits for the lock that is taken here. Renewals pass.
 --
--- Transactions of one grant take turns: one that begins while another is open waits for its end, for no longer than the session's lock_timeout, and
--- sees what it did. So a COMMIT that nobody has answered is done before the next one looks, or never. In REPEATABLE READ and SERIALIZABLE, whose
--- snapshot may be from before, it fails with 40001: roll back and begin anew.
+-- Transactions of one grant run one at a time. One that begins while another is open waits for its end, up to the session's
+-- lock_timeout, and sees what it did. So an unanswered COMMIT takes effect before the next transaction reads, or never. Under
+-- REPEATABLE READ and SERIALIZABLE the snapshot may be older, so the guard fails with 40001: roll back and begin again.
 --
--- Under a share it keeps that share until the transaction has ended, and other shares come and go beside it. A broken share is refused. A reader's
--- transactions take no turns, and become read-only: the caller may not know of a downgrade.
+-- Under a share, the transaction keeps that share until it ends, and other shares come and go beside it. A broken share is
+-- refused. A reader's transactions run side by side. They become read-only, because the caller may not know of a downgrade.
 --
--- Inside of a savepoint it is refused (SQLSTATE 0A000): to roll back to that savepoint would give up the guard, and not the transaction.
+-- The guard is refused inside a savepoint (SQLSTATE 0A000), because a rollback to the savepoint would drop the row lock. A
+-- PL/pgSQL block with EXCEPTION is a savepoint. So is each statement of psql with ON_ERROR_ROLLBACK: there, send BEGIN and the
+-- guard together.
 --
 -- It cannot be prepared for a two-phase commit: PREPARE TRANSACTION fails, and undoes it.
 --
 -- A client that is idle inside the transaction for longer than the TTL, frozen or cut off, is disconnected by the server, and its transaction has
 -- changed nothing; so is one that does not read what it has asked for over TCP. A shorter limit that the session has already stays.
 
--- Whose turn it is: a row for each name with guarded transactions, written by each of them. A holder of permits has its own, with its token in a second line.
--- Only a session that has locked the name's row in "lock" comes here.
+-- Each guarded transaction writes its name's row in this table, and so waits for the previous one. The stored names and function
+-- bodies call that row a "turn". A holder of permits has a row of its own, whose name has the token as a second line. Only a
+-- session that has locked the name's row in "lock" comes here.
+--
+-- An advisory lock would not do: REPEATABLE READ would keep a stale snapshot after the wait, whereas a write fails. The row in
+-- "lock" would not do either, because renewals change it.
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_turn" (
     name  text COLLATE "C" PRIMARY KEY,
     -- Of the latest grant that had one.
     token bigint NOT NULL
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
--- What every guard does once it has locked its rows. Answers where it has written the turn.
+-- What every guard does once it has locked its rows. Returns the position of the row that it has written in "lock_turn".
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_seal"(turn text, with_token bigint, for_ms bigint) RETURNS tid
 LANGUAGE plpgsql
 AS $$
@@ -135,7 +141,8 @@ BEGIN
 END
 $$;
 
--- The same for a caller that knows that it has a share. It leaves the transaction writable: a read-only one could take no further guard.
+-- lock_guard for a caller that knows that it has a share. It leaves the transaction writable, because a read-only one could take
+-- no further guard.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_guard_share"(of_name text, by_owner uuid, with_token bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

@@ -32,7 +32,7 @@ AS $$
     WHERE l.name > after AND l.owner IS NOT NULL AND l.expires_at > clock_timestamp() ORDER BY l.name LIMIT number
 $$;
 
--- The same for clients that know no shares.
+-- lock_listing for older clients, which know no shares.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_holders"(after text, number bigint) RETURNS SETOF "cerrojo"."lock_holding"
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT h.name, h.owner, h.token, h.identity, h.held_ms, h.ends_ms, h.broken FROM "cerrojo"."lock_listing"(after, number) h $$;

@@ -1,11 +1,11 @@
--- The first step after a server was started, promoted or restored. For the other functions alone.
+-- The first step after a server was started, promoted or restored. Each of these begins a new "life". Clients call none of this.
 
 -- The timeline of the WAL that is written here, in 8 hexadecimal digits.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_wal"() RETURNS text
 LANGUAGE sql VOLATILE
 AS $$ SELECT left(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 8) $$;
 
--- The same as a number: a promotion and a restore that ends recovery begin a new one.
+-- The WAL timeline as a number. A promotion begins a new timeline, and so does a restore that ends recovery.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_timeline"() RETURNS bigint
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -27,9 +27,14 @@ AS $$
         pg_catalog.pg_relation_filepath('"cerrojo"."lock"')) END
 $$;
 
--- Raises the sequence for a new life, so that the next token is above the timeline times 2^44 plus the clock, in steps of 10 microseconds since 2025. A
--- server that was started from older data, and does not know what was granted since, so grants greater tokens than that, also on the same timeline. A
--- timeline counts as much as 5.5 years of the clock. lock_next_token adds 2^40 of that, and the sequence holds the rest.
+-- Raises the sequence for a new life, so that the next token is above the timeline times 2^44 plus the clock, in steps of 10
+-- microseconds since 2025. A server that was started from older data, and does not know what was granted since, so grants greater
+-- tokens than that, also on the same timeline. A timeline counts as much as 5.5 years of the clock. lock_next_token adds 2^40 of
+-- that, and the sequence holds the rest.
+--
+-- So a restarted old primary stays below the new one, unless the new one has run for 5.5 years without a restart. Following the
+-- clock at each grant would let an old copy overtake the new one. More bits for a timeline would take tokens above 2^53, where
+-- not every language reads them exactly. They stay below that up to timeline 490, until the year 2100.
 --
 -- It is a trigger on "lock_life", because the `init` of an earlier release replaces lock_live, and leaves the trigger.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_leap"() RETURNS trigger

@@ -1,4 +1,5 @@
--- One at a time, and never an older version over a newer one. The caller waits no longer than that, and others would wait behind it.
+-- Lets one `init` run at a time, and refuses a newer schema. It waits 5 s at most for a lock, because others would wait behind
+-- it.
 SET LOCAL lock_timeout = '5s';
 SELECT pg_advisory_xact_lock(hashtextextended('"cerrojo"', 0));
 DO $$

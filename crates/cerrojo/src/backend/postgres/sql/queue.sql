@@ -9,7 +9,7 @@ AS $$
     FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name AND "cerrojo"."lock_is_there"(w) ORDER BY w.place LIMIT number
 $$;
 
--- The same for clients of earlier releases.
+-- lock_queue for clients of earlier releases.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_waiters"(of_name text, number bigint) RETURNS TABLE (owner text, identity text)
 LANGUAGE sql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT q.owner, q.identity FROM "cerrojo"."lock_queue"(of_name, number) q $$;

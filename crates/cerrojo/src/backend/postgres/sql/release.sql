@@ -149,7 +149,7 @@ BEGIN
 END
 $$;
 
--- The same for clients that do not say which lease they mean.
+-- lock_give_back for callers that do not say which lease they mean.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_release"(
     names text[], owners uuid[], patience_ms bigint, OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
 )

@@ -1,6 +1,6 @@
 -- Schema 1 of a PostgreSQL store: the tables. All times are the server's.
 --
--- Apply the files in this order, as the role that is to own the store: tables, life, line, group, acquire, renew, release, sharing,
+-- Apply the files in this order, as the role that is to own the store: tables, life, steps, group, acquire, renew, release, sharing,
 -- break, guard, holders, queue, prune, done; then grant for each role that is to use it. `cerrojo store init` does so in one transaction, and
 -- `cerrojo store init --print` shows the text with a schema and a table of your choice in place of "cerrojo" and "lock".
 
@@ -16,16 +16,16 @@ $$;
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock" (
     name       text COLLATE "C" PRIMARY KEY,
     owner      uuid,
-    -- Of the latest grant.
+    -- The token of the latest grant.
     token      bigint NOT NULL DEFAULT 0,
     granted_at timestamptz NOT NULL DEFAULT '-infinity',
     -- Rises with each renewal: so it tells one state of a lease from all others.
     expires_at timestamptz NOT NULL DEFAULT '-infinity',
-    -- The one by which expires_at was set: no lease has more left, whatever becomes of the clock.
+    -- The TTL by which expires_at was set. No lease has more time left, whatever becomes of the clock.
     ttl_ms     bigint NOT NULL DEFAULT 0,
     -- No renewal is taken any more.
     broken     boolean NOT NULL DEFAULT false,
-    -- Whether anybody may stand in the line: who releases a lock without waiters does not look for them.
+    -- Whether the queue may have waiters. A release reads the queue only if this is set.
     waiting    boolean NOT NULL DEFAULT false,
     identity   text NOT NULL DEFAULT ''
     -- Every index on a column that changes would end HOT updates: there is none.
@@ -39,7 +39,7 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_waiter" (
     ttl_ms      bigint NOT NULL,
     -- Its second line has the share, and the third when it came: see lock_wish and lock_since.
     identity    text NOT NULL,
-    -- Where it hears; empty: it hears nothing, and asks often.
+    -- The waiter's notification channel. It is empty for a waiter that polls.
     channel     text NOT NULL,
     -- The waiter's own time when its latest request left: what it is told with a hand-over, and counts from.
     asked       bigint NOT NULL,
@@ -67,7 +67,7 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_share" (
     PRIMARY KEY (name, owner)
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
--- Tokens, and places in lines. Read under the lock of the name's row, so that they grow in the order of grants.
+-- Tokens, and places in queues. They are read under the lock of the name's row, so that they grow in the order of grants.
 CREATE SEQUENCE IF NOT EXISTS "cerrojo"."lock_token" AS bigint MAXVALUE 4611686018427387903 NO CYCLE CACHE 1;
 
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_store" (

@@ -133,7 +133,7 @@ impl<'a> Trust<'a> {
         Err(UnknownIssuer)
     }
 
-    /// In force, for servers, and restricted by nothing that is not read here.
+    /// Checks that the certificate is valid now, is meant for servers, and has no restriction that this code does not know.
     fn check(&self, certificate: &Certificate) -> Result<(), CertificateError> {
         check_time(certificate, self.now)?;
         let certificate = &certificate.tbs_certificate;
@@ -166,8 +166,8 @@ impl<'a> Trust<'a> {
     }
 }
 
-/// Whether a chain may end there, as OpenSSL has it: with one that names itself as its issuer, and is in force. One that says that it is no authority
-/// certifies nobody but itself.
+/// Whether a chain may end with this certificate. As in OpenSSL, it must be its own issuer and be valid now. If it is marked as
+/// not being a CA, it certifies only itself.
 fn is_root(certificate: &CertificateDer<'_>, is_shown: bool, now: UnixTime) -> bool {
     // webpki judges a certificate that cannot be read here.
     read(certificate).is_none_or(|certificate| {
@@ -192,7 +192,7 @@ fn check_time(certificate: &Certificate, time: UnixTime) -> Result<(), Certifica
     Ok(())
 }
 
-/// Whether it may certify others, with so many authorities below it.
+/// Whether the certificate may certify others, with `below` authorities below it.
 fn is_authority(certificate: &Certificate, below: u8) -> bool {
     let certificate = &certificate.tbs_certificate;
     let may_sign = match certificate.get::<KeyUsage>() {
@@ -206,7 +206,7 @@ fn is_authority(certificate: &Certificate, below: u8) -> bool {
     may_sign && is_authority
 }
 
-/// Whether it is for this host. As in libpq the common name counts where there is no other name of the host's kind.
+/// Whether the certificate is for this host. As in libpq, the common name counts if there is no other name of the host's kind.
 pub(crate) fn check_name(
     certificate: &CertificateDer<'_>,
     host: &ServerName<'_>,
@@ -279,7 +279,7 @@ HMyxNcuxUExiyKea2jAKBggqhkjOPQQDAgNIADBFAiEAgk+cf8b2159tcna9FjTG
 ZZOKITNP0y3l32IFF6W/qesCIBwkDnIN25Ndkptafq0mSDHMQLqK6gXKVmZOUZDA
 WUCH
 -----END CERTIFICATE-----";
-    /// The same authority, restricted to the hosts of a domain.
+    /// The authority of [`ROOT`], restricted to the hosts of a domain.
     const RESTRICTED: &str = "-----BEGIN CERTIFICATE-----
 MIIBbDCCARKgAwIBAgIUU5aqjLXYDahfvhhx+05ARU1zLqQwCgYIKoZIzj0EAwIw
 DTELMAkGA1UEAwwCY2EwIBcNMjYxMjIyMTQzOTI1WhgPMjEyNjExMjgxNDM5MjVa

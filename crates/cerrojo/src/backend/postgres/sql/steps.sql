@@ -1,9 +1,10 @@
--- Steps that operations share, and the queue of waiters. For the other functions alone: the caller has locked the name's row.
+-- Steps that operations share, including those on the queue of waiters. Clients call none of them. The calling function has
+-- locked the name's row.
 
 -- The first step of every operation. Answers what the clock shows, in microseconds since the epoch.
 --
--- A batch never waits for a row. One request alone, which was told before that its name is busy, may wait a little for its turn: as long as
--- `patience_ms`, and then it fails. It waits for sessions that change the row, not for guarded transactions.
+-- A batch never waits for a row. A single request whose name was busy before may wait for `patience_ms`, and then fails. It waits
+-- for sessions that change the row, not for guarded transactions.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_begin"(of_name text, patience_ms bigint) RETURNS bigint
 LANGUAGE plpgsql
 AS $$
@@ -75,7 +76,7 @@ AS $$
         pg_catalog.clock_timestamp() + for_ms * interval '1 ms')
 $$;
 
--- The TTL that belongs to it.
+-- The TTL that belongs to the end that lock_later returns.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_longer"(ends timestamptz, ttl_ms bigint, for_ms bigint) RETURNS bigint
 LANGUAGE sql VOLATILE
 AS $$
@@ -96,7 +97,7 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_wish"(identity text) RETURNS text
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT nullif(pg_catalog.split_part(identity, pg_catalog.chr(10), 2), '') $$;
 
--- When a waiter came, as lock_micros has it. That is its third line.
+-- When a waiter came, in the form of lock_micros. This is the third line of its identity.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_since"(identity text) RETURNS bigint
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT nullif(pg_catalog.split_part(identity, pg_catalog.chr(10), 3), '')::bigint $$;
@@ -137,7 +138,7 @@ BEGIN
 END
 $$;
 
--- Tells a waiter that hears.
+-- Notifies a waiter that listens. NOTIFY is part of the commit, so it never announces an uncommitted grant.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_tell"(waiter "cerrojo"."lock_waiter", word text, ms bigint, token bigint) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -186,8 +187,8 @@ $$;
 
 -- Makes the first live waiter the holder, with all that fit beside it; without one the lock is free. The row is locked FOR UPDATE.
 --
--- To begin with it is the waiter's for 2 s at most, until its first renewal: one that has died holds up nobody for longer. The two behind it
--- look after it.
+-- The grant is provisional: it lasts for 2 s at most, until its first renewal. So a dead waiter delays nobody for longer. The
+-- next two waiters are told to ask again by then.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_hand_over"(of_name text) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
