@@ -1,9 +1,9 @@
 //! The embedded store: one SQLite file for all processes of one Linux machine. Fenced, first come first served.
 //!
-//! A store is a folder (mode 0700) with the database `locks.db` (0600), the file `turn` by which writers take
-//! turns, and the sockets in `wake/` by which a release wakes the next waiter.
+//! A store is a folder (mode 0700). It has the database `locks.db` (0600), the file `turn` on which writers take the write lock,
+//! and the sockets in `wake/` by which a release wakes the next waiter. docs/backends/local.md is the manual.
 //!
-//! Why it is correct (details are in docs/backends/local.md):
+//! Why it is correct:
 //!
 //! * Every holder is on this machine. TTLs run on `CLOCK_BOOTTIME`, which restarts with it. A suspend extends them,
 //!   since all processes sleep. A grant, renewal or release is a commit that survives SIGKILL but is not synced.
@@ -12,7 +12,7 @@
 //! * Each renewal raises the end of a lease. A release or break names the end that it has read, so a late one does
 //!   nothing.
 //! * A lease is passed on before its end only with proof that its processes have gone.
-//! * Readers and permits have a lease each. One ordinary lease stands for all of them, so programs of 0.1.0 (9c80fe4) stay out.
+//! * Readers and permits have a lease each. One ordinary lease stands for all of them, so format 1 programs stay out.
 //! * The queues are in the store, so a lost wake-up costs [`TICK`] at most.
 
 mod backend;

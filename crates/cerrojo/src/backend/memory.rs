@@ -1,6 +1,7 @@
 //! The reference model: a fenced store inside one process, for tests and as the plainest reading of the contract.
 //!
-//! Waiters are served in the order in which they came. Nothing survives the process.
+//! Waiters are served in the order in which they came. Nothing survives the process. An expired lease stays in memory until the
+//! next grant of its name, or until `prune`.
 
 mod tables;
 

@@ -32,6 +32,33 @@ use crate::{
 };
 
 /// The embedded store in one folder. Clones share one thread and one database connection.
+///
+/// # Leases and processes
+///
+/// A lease ends early when all processes that hold it have died. A renewal by owner id does not count as holding. If one process
+/// has detached the lease while another held it, no death ends the lease early.
+///
+/// A `resume` binds the lease to its process shortly before it returns, and a `detach` unbinds it only when the store has
+/// answered. If the process is killed or calls `std::process::exit` in between, the lease ends with it.
+///
+/// # Forks
+///
+/// Open the store after a `fork`. In the child, an inherited store returns `Invalid`, and inherited guards are lost at their next
+/// renewal. The parent keeps its locks.
+///
+/// If the parent needs the store earlier, close it before the fork. Release each guard, and await `close` of each locker. Then
+/// drop the lockers, the store and their runtime. That waits up to 1 s for each of the store's threads.
+///
+/// # Resources
+///
+/// | For each open store | Limit |
+/// |---|---|
+/// | Threads | 1, and 1 more after the first wait |
+/// | File descriptors | 11, and up to 256 pidfds to watch holders |
+/// | Requests in flight | 65,536, then `Unavailable` |
+/// | A call | 5 s; then its outcome is unknown, or it is `Unavailable` if it had not begun |
+/// | Disk syncs | one a minute while there are grants, the first one at once |
+/// | Write-ahead log | 4.25 MiB, allocated when the store opens |
 #[derive(Clone, Debug)]
 pub struct Local {
     inner: Arc<LocalClient>,
@@ -60,7 +87,7 @@ impl Local {
     async fn attempt(&self, ask: &AcquireStep, ttl: Ttl) -> Result<Attempt> {
         let sent = Sent::now();
         let answer = match self.ask_once(ask).await {
-            // The first grant after a while: the mark has been moved up since.
+            // The clock has passed the reserved tokens. The thread has now reserved more, so retry once.
             Err(LocalError::NoTokens) => self.ask_once(ask).await,
             answer => answer,
         };
@@ -142,7 +169,7 @@ impl Local {
                 last => return Ok(last.into()),
             }
         };
-        // The place must keep nobody out after the refusal. The thread takes it out before it makes this look.
+        // The place must keep nobody out after the refusal. The thread removes it before it answers the following read.
         drop(entry);
         drop(Box::pin(self.holder(request.name())).await);
         Ok(Attempt::Held(held).into())
@@ -153,7 +180,8 @@ impl Local {
         self.inner.call(move |tables| tables.holders(&name, limit)).await
     }
 
-    /// Breaks one holder or all, and returns the earliest. It names the grants that it has read, so it hits no later one.
+    /// Breaks one holder or all, and returns the earliest. It names the grants that it has read, so it hits no later one. A grant
+    /// that was renewed since it was read is retried at once. The locker ends these retries after 5 s.
     async fn break_holders(
         &self,
         name: &LockName,
@@ -195,7 +223,7 @@ impl From<Attempt> for Acquired<LocalLease> {
 
 /// A waiter in the store's queue.
 struct QueueEntry {
-    /// Before the place, which looks whether its owner still waits here: fields are dropped in order.
+    /// Declared first, and so dropped first: dropping the place checks whether its owner still waits.
     waiter: Waiter,
     place: Place,
 }
@@ -267,7 +295,7 @@ impl Backend for Local {
         }
     }
 
-    /// It has threads of its own.
+    /// The store runs on its own threads, so a clone works on any runtime.
     async fn anew(&self) -> Result<Option<Self>> {
         Ok(Some(self.clone()))
     }

@@ -66,7 +66,7 @@ impl LocalClient {
         error.at(self.folder.path())
     }
 
-    /// Releases the lease with the end `seen`. Retries if the lease has been renewed since.
+    /// Releases the lease with the end `seen`. If it was renewed since, retries at once. The locker ends these retries after 5 s.
     pub(super) async fn release(
         &self,
         name: &LockName,
@@ -101,7 +101,7 @@ impl LocalClient {
             share: request.share(),
             ttl_ns: nanos(request.ttl()),
             identity: write_identity(request.identity()),
-            // A lease without a proof has no keeper, and a resume would bind it to the resuming process alone.
+            // Without a proof, a resume would bind the lease to the resuming process alone.
             proof: self.proof(request.bound_to()).or_else(|| Some(write_proof(&Proof::unseen()))),
             queued: None,
         }

@@ -1,7 +1,7 @@
-//! The database thread of an open store. No other thread touches the database.
+//! The database thread of an open store. No other thread touches the database, so a hanging disk delays no task and no loss.
 //!
-//! Requests that are due together are one transaction. Writers of all processes take turns by a blocking lock on the
-//! file `turn`: fair enough, and without the sleeps of SQLite's busy handler.
+//! Requests that are due together are one transaction. The writers of all processes queue for the write lock, an `flock` on the
+//! file `turn`. It has a file of its own, because closing any descriptor of the database would drop SQLite's locks.
 
 use std::{
     fs::File,
@@ -24,7 +24,7 @@ use crate::StoreId;
 /// The state of the thread.
 pub(super) struct Database {
     folder: Folder,
-    turn: Arc<File>,
+    lock_file: Arc<File>,
     tables: Tables,
     waker: Waker,
     /// The files that were opened. Other files at their paths would belong to another store.
@@ -32,7 +32,7 @@ pub(super) struct Database {
     maintenance: Maintenance,
 }
 
-/// Our turn to write, until dropped. The kernel takes it back when the process ends in any way.
+/// The store's write lock, held until this is dropped. The kernel releases it when the process ends in any way.
 struct WriteLock(Arc<File>);
 
 impl WriteLock {
@@ -53,10 +53,10 @@ impl Drop for WriteLock {
 
 impl Database {
     pub(super) fn open(folder: Folder, machine: Machine, sockets: Arc<Sockets>) -> Outcome<Self> {
-        let turn = Arc::new(folder.open_turn()?);
+        let lock_file = Arc::new(folder.open_lock_file()?);
         let waker = Waker::new(sockets)?;
         let early = pre_open(&folder);
-        let taken = WriteLock::take(&turn, &folder)?;
+        let taken = WriteLock::take(&lock_file, &folder)?;
         let made = folder.make_database()?;
         let opened = still_there(early, &folder)
             .map_or_else(|| connection(&folder), Ok)
@@ -77,14 +77,14 @@ impl Database {
         let maintenance = Maintenance::begin(&folder)?;
         let files = folder.files()?;
         drop(taken);
-        Ok(Self { folder, turn, tables, waker, files, maintenance })
+        Ok(Self { folder, lock_file, tables, waker, files, maintenance })
     }
 
     pub(super) fn store_id(&self) -> StoreId {
         self.tables.store_id()
     }
 
-    /// Until the store is closed.
+    /// Serves batches until the store is closed.
     pub(super) fn serve(mut self, mut queue: Queue) {
         let spin = Spin::default();
         let has_more = |queue: &mut Queue| {
@@ -110,24 +110,24 @@ impl Database {
         true
     }
 
-    /// One turn: the batch, then the wake-ups that follow from it.
+    /// Runs a batch under the write lock, and sends the wake-ups that follow from it.
     fn serve_batch(&mut self, batch: Vec<Job>) -> (Vec<Completion>, BatchOutcome<()>) {
-        let turn = match self.take_turn() {
-            Ok(turn) => turn,
+        let write_lock = match self.take_write_lock() {
+            Ok(write_lock) => write_lock,
             Err(error) => return refuse(batch, error),
         };
         let (completions, committed) = self.run_batch(batch);
         if committed.is_ok() {
             self.follow_up();
         }
-        drop(turn);
+        drop(write_lock);
         (completions, committed)
     }
 
-    fn take_turn(&self) -> Outcome<WriteLock> {
-        let turn = WriteLock::take(&self.turn, &self.folder)?;
+    fn take_write_lock(&self) -> Outcome<WriteLock> {
+        let write_lock = WriteLock::take(&self.lock_file, &self.folder)?;
         match self.folder.files() {
-            Ok(found) if found == self.files => Ok(turn),
+            Ok(found) if found == self.files => Ok(write_lock),
             _ => Err(LocalError::Replaced),
         }
     }
@@ -190,7 +190,7 @@ fn refuse(batch: Vec<Job>, error: LocalError) -> (Vec<Completion>, BatchOutcome<
 
 /// A connection that has read the database, and which file that was.
 ///
-/// SQLite hangs if another thread was inside it during a fork. It had better hang here than while holding the turn.
+/// SQLite hangs if another thread was inside it during a fork. It had better hang here than while holding the write lock.
 fn pre_open(folder: &Folder) -> Option<(Connection, FileId)> {
     let file = folder.database_in_use()?;
     let db = connection(folder).ok()?;
@@ -199,17 +199,17 @@ fn pre_open(folder: &Folder) -> Option<(Connection, FileId)> {
     Some((db, file))
 }
 
-/// The connection, unless the file was replaced meanwhile. The caller has the turn.
+/// The connection, unless the file was replaced meanwhile. The caller has the write lock.
 fn still_there(early: Option<(Connection, FileId)>, folder: &Folder) -> Option<Connection> {
     let (db, file) = early?;
     (folder.database_in_use() == Some(file)).then_some(db)
 }
 
 fn connection(folder: &Folder) -> Outcome<Connection> {
-    // The turn keeps two of our threads from using it at once, so SQLite need not.
+    // Only one thread uses the connection, so SQLite needs no mutex for it.
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(folder.database(), flags)?;
-    // For tools that look into the file meanwhile: our own writers take turns and are never busy.
+    // The timeout is for other tools that read the file. Our own writers hold the write lock, and never meet each other.
     connection.busy_timeout(std::time::Duration::from_secs(1))?;
     Ok(connection)
 }

@@ -103,7 +103,7 @@ impl LocalError {
         .telling(self)
     }
 
-    /// The same error, of a commit: some leave open whether it took effect.
+    /// Marks the error as one of a commit, which may have taken effect.
     pub(super) fn into_commit(self) -> Self {
         match self {
             Self::Sql(error) => Self::Commit(error),

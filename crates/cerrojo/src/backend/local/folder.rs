@@ -24,12 +24,13 @@ use crate::{clock::Instant, runtime::files::sync_folder};
 const DATABASE: &str = "locks.db";
 const LOG: &str = "locks.db-wal";
 const INDEX: &str = "locks.db-shm";
-const TURN: &str = "turn";
+const LOCK_FILE: &str = "turn";
 const WAKE: &str = "wake";
-/// Of a store that was being made.
+/// SQLite's rollback journal, left behind if the creation of a store was interrupted.
 const JOURNAL: &str = "locks.db-journal";
 
-/// The space reserved for the write-ahead log, so that renewals and releases work on a full disk.
+/// The space reserved for the write-ahead log, so that renewals and releases work on a full disk. Deleting a padding file would
+/// not help: the program that fills the disk would take that space.
 pub(super) const LOG_ROOM: u64 = 4_352 * 1_024;
 /// The smallest reservation that is worth making.
 const LOG_ROOM_MIN: u64 = 64 * 1_024;
@@ -102,9 +103,9 @@ impl Folder {
         self.0.join(WAKE)
     }
 
-    /// The file by whose lock writers take turns.
-    pub(super) fn open_turn(&self) -> Result<File, LocalError> {
-        let path = self.0.join(TURN);
+    /// Opens the file on which writers take the write lock.
+    pub(super) fn open_lock_file(&self) -> Result<File, LocalError> {
+        let path = self.0.join(LOCK_FILE);
         let file = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
         file.map_err(LocalError::io("open", &path))
     }
@@ -166,7 +167,7 @@ impl Folder {
     fn touch(&self) {
         let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
         let now = Timestamps { last_access: now, last_modification: now };
-        for name in ["", DATABASE, LOG, INDEX, TURN, WAKE] {
+        for name in ["", DATABASE, LOG, INDEX, LOCK_FILE, WAKE] {
             if let Err(error) = utimensat(CWD, self.0.join(name), &now, AtFlags::empty()) {
                 tell!(debug, name, %error, "cannot update the timestamps of a store file");
             }
@@ -223,7 +224,7 @@ impl Folder {
     fn has_only_a_store_of(&self, user: u32) -> bool {
         let is_ours = |entry: io::Result<fs::DirEntry>| -> io::Result<bool> {
             let entry = entry?;
-            let names = [DATABASE, LOG, INDEX, JOURNAL, TURN, WAKE];
+            let names = [DATABASE, LOG, INDEX, JOURNAL, LOCK_FILE, WAKE];
             let metadata = entry.metadata()?;
             let is_known = names.iter().any(|name| entry.file_name() == *name);
             Ok(is_known && metadata.uid() == user && !metadata.is_symlink())
@@ -280,14 +281,14 @@ const RESERVE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Maintenance {
-    /// With a shared lock, which systemd-tmpfiles heeds.
+    /// The folder, held open with a shared lock, which systemd-tmpfiles respects.
     folder: File,
     reserve_at: Instant,
     touch_at: Instant,
 }
 
 impl Maintenance {
-    /// The caller has the turn.
+    /// The caller has the write lock.
     pub(super) fn begin(folder: &Folder) -> Result<Self, LocalError> {
         let now = Instant::now();
         let mut maintenance = Self { folder: folder.open()?, reserve_at: now, touch_at: now };

@@ -24,12 +24,12 @@ use crate::spi::BoundTo;
 /// No pid namespace has this number, so nobody can prove that the processes of such a proof are gone.
 const UNSEEN: u64 = 0;
 
-/// How many keepers of one lease are listed. With more, only its TTL or a release ends the lease.
-const KEEPERS_MAX: usize = 64;
+/// How many holders of one lease are listed. With more, only its TTL or a release ends the lease.
+const HOLDERS_MAX: usize = 64;
 
 /// The processes and groups that must all be gone before a lease is passed on early.
 ///
-/// A process stands here once for each of its guards of the lease. A lease without a keeper has no proof.
+/// A process stands here once for each of its guards of the lease. A lease without a holder has no proof.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Proof {
     /// The namespace of the ids below.
@@ -75,38 +75,38 @@ impl Proof {
         (!empty).then_some(Self { pid_namespace: machine.pid_namespace, processes, groups })
     }
 
-    /// For this process, as a keeper whose end frees nothing.
+    /// A proof that lists this process, but by which its end frees nothing.
     pub(super) fn unseen() -> Self {
         let own = Process::find(std::process::id()).unwrap_or(Process::UNKNOWN);
         Self { pid_namespace: UNSEEN, processes: vec![own], groups: Vec::new() }
     }
 
-    /// With one more keeper, and without those that are gone.
-    pub(super) fn with(mut self, keeper: Self, machine: &Machine) -> Self {
-        if self.can_be_seen_from(machine) && keeper.can_be_seen_from(machine) {
+    /// Adds a holder, and removes those that are gone.
+    pub(super) fn with(mut self, holder: Self, machine: &Machine) -> Self {
+        if self.can_be_seen_from(machine) && holder.can_be_seen_from(machine) {
             self.processes.retain(|process| !process.is_gone());
         } else {
             self.pid_namespace = UNSEEN;
         }
-        if self.processes.len() >= KEEPERS_MAX {
+        if self.processes.len() >= HOLDERS_MAX {
             (self.pid_namespace, self.processes) = (UNSEEN, vec![Process::MANY]);
         }
-        self.processes.extend(keeper.processes);
+        self.processes.extend(holder.processes);
         self
     }
 
-    /// Without one guard of this keeper. `None`: no keeper that lives is left.
+    /// Removes one guard of this holder. `None`: no living holder is left.
     ///
-    /// A detached lease lasts for its TTL, so the end of the keepers that are left frees nothing.
-    pub(super) fn without(mut self, keeper: &Self, machine: &Machine) -> Option<Self> {
-        let own = self.processes.iter().position(|process| keeper.processes.contains(process));
+    /// A detached lease lasts for its TTL, so the end of the holders that are left frees nothing.
+    pub(super) fn without(mut self, holder: &Self, machine: &Machine) -> Option<Self> {
+        let own = self.processes.iter().position(|process| holder.processes.contains(process));
         let Some(own) = own else { return Some(self) };
         self.processes.remove(own);
         let is_empty = self.processes.is_empty() && self.groups.is_empty();
         (!is_empty && !self.all_gone(machine)).then_some(Self { pid_namespace: UNSEEN, ..self })
     }
 
-    /// Whether it is certain that nothing of it runs any more.
+    /// Whether all listed processes and groups have certainly ended.
     pub(super) fn all_gone(&self, machine: &Machine) -> bool {
         self.can_be_seen_from(machine)
             && self.processes.iter().all(Process::is_gone)
@@ -122,7 +122,7 @@ impl Proof {
 impl Process {
     /// Stands for a process that cannot find itself in `/proc`.
     const UNKNOWN: Self = Self { pid: 0, start: 0 };
-    /// Stands for keepers that are no longer listed. No process is equal to it.
+    /// Stands for holders that are no longer listed. No process is equal to it.
     const MANY: Self = Self { pid: 0, start: 1 };
 
     fn find(pid: u32) -> Option<Self> {
@@ -171,7 +171,8 @@ fn start_of(pid: i32) -> Option<u64> {
 /// Two processes can compare clocks and process ids only if these are equal.
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
-    /// Changes with each boot, and may be another one in each container. None where /proc shows processes only: then any boot may be another one.
+    /// Changes with each boot, and may differ between containers. `None` if /proc shows only processes: then each opening of the
+    /// store counts as a new boot.
     pub(super) boot_id: Option<String>,
     /// `CLOCK_BOOTTIME` has an offset for each time namespace.
     pub(super) time_namespace: u64,
@@ -184,7 +185,7 @@ impl Machine {
         let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok();
         Ok(Self {
             boot_id: boot_id.map(|id| id.trim().to_owned()),
-            // Kernels without time namespaces have the one.
+            // A kernel without time namespaces has no such file.
             time_namespace: inode("/proc/self/ns/time").unwrap_or(0),
             pid_namespace: inode("/proc/self/ns/pid")?,
         })
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn keepers_come_and_go_and_the_last_one_leaves_no_proof() {
+    fn holders_come_and_go_and_the_last_one_leaves_no_proof() {
         let (machine, mut child) = (Machine::this().unwrap(), child());
         let (own, other) =
             (proof(vec![std::process::id()], vec![]), proof(vec![child.id()], vec![]));
@@ -231,7 +232,7 @@ mod tests {
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(!both.all_gone(&machine) && !detached.all_gone(&machine));
-        assert_eq!(both.without(&own, &machine), None, "a dead keeper ends no detached lease");
+        assert_eq!(both.without(&own, &machine), None, "a dead holder ends no detached lease");
         assert!(
             !Proof::unseen()
                 .with(other, &machine)
@@ -242,10 +243,10 @@ mod tests {
     }
 
     #[test]
-    fn too_many_keepers_leave_a_short_proof_that_never_ends() {
+    fn too_many_holders_leave_a_short_proof_that_never_ends() {
         let (machine, own) = (Machine::this().unwrap(), proof(vec![std::process::id()], vec![]));
         let many = (0..200).fold(own.clone(), |all, _| all.with(own.clone(), &machine));
-        assert!(many.processes.len() <= KEEPERS_MAX);
+        assert!(many.processes.len() <= HOLDERS_MAX);
         let left = (0..201).try_fold(many, |all, _| all.without(&own, &machine));
         assert!(!left.unwrap().all_gone(&machine));
     }

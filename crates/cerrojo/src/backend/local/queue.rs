@@ -19,7 +19,7 @@ use super::{error::LocalError, tables::Tables};
 const REQUESTS_MAX: usize = 65_536;
 /// How many calls make one transaction at most.
 const CALLS_MAX: usize = 64;
-/// How many renewals make one: for so many a call may have to wait.
+/// How many renewals make one transaction at most. A call may have to wait for that many.
 const RENEWALS_MAX: usize = 256;
 
 /// A job and its priority.
@@ -104,8 +104,8 @@ impl Queue {
 
     /// The jobs of the next transaction.
     pub(super) fn batch(&mut self) -> Vec<Job> {
-        let is_turn_of_renewals = self.calls_were_served && !self.renewals.is_empty();
-        self.calls_were_served = !(self.calls.is_empty() || is_turn_of_renewals);
+        let renewals_are_next = self.calls_were_served && !self.renewals.is_empty();
+        self.calls_were_served = !(self.calls.is_empty() || renewals_are_next);
         let (jobs, most) = match self.calls_were_served {
             true => (&mut self.calls, CALLS_MAX),
             false => (&mut self.renewals, RENEWALS_MAX),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_go_first_and_take_turns_with_portions_of_renewals() {
+    fn calls_go_first_and_alternate_with_batches_of_renewals() {
         let (queue_sender, mut queue) = queue();
         enter(&queue_sender, 2 * CALLS_MAX + 3, 2 * RENEWALS_MAX + 5);
         let mut sizes = vec![];

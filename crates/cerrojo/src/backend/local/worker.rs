@@ -132,7 +132,7 @@ impl Worker {
         self.ask(QueuedJob::Call, |tables| tables.step(step)).await
     }
 
-    /// The same for a request that keeps or ends a lease. It may overtake earlier ones.
+    /// Like [`Worker::call`], for a request that keeps or ends a lease. It may overtake earlier requests.
     pub(super) async fn call_of_holder<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,
@@ -140,7 +140,7 @@ impl Worker {
         self.ask(QueuedJob::OfHolder, |tables| tables.step(step)).await
     }
 
-    /// The same for a renewal. It needs no savepoint: each of its changes is valid alone.
+    /// Like [`Worker::call`], for a renewal. It needs no savepoint, because each of its changes is valid alone.
     pub(super) async fn renew<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,

@@ -84,7 +84,7 @@ impl Tables {
         rows.find(|row| row.owner == owner && now < row.expires_at)
     }
 
-    fn line(&self, name: &LockName) -> impl Iterator<Item = &Waiter> {
+    fn queue(&self, name: &LockName) -> impl Iterator<Item = &Waiter> {
         self.waiting.get(name).into_iter().flatten()
     }
 
@@ -104,7 +104,7 @@ impl Tables {
         }
         // A broken lease of the same owner must end first.
         let held = |row: &LeaseRow| if row.owner == owner { Share::Exclusive } else { row.share };
-        let before = self.line(name).take_while(|waiter| waiter.owner != owner);
+        let before = self.queue(name).take_while(|waiter| waiter.owner != owner);
         let load: Load = self.live(name, now).map(held).chain(before.map(|w| w.share)).collect();
         match load.admits(share) {
             Admission::Enter => Ok(Ok(self.grant(store, request, now))),
@@ -202,9 +202,9 @@ impl Tables {
 
     /// Wakes the waiters that may enter.
     fn wake(&self, name: &LockName, now: Instant) {
-        let Some(line) = self.waiting.get(name) else { return };
+        let Some(queue) = self.waiting.get(name) else { return };
         let mut load: Load = self.live(name, now).map(|row| row.share).collect();
-        for waiter in line {
+        for waiter in queue {
             if load.admits(waiter.share) == Admission::Wait {
                 break;
             }
@@ -216,10 +216,10 @@ impl Tables {
 
     pub(super) fn join(&mut self, request: &Request, news: Arc<News>) {
         let (owner, share) = (request.owner(), request.share());
-        let line = self.waiting.entry(request.name().clone()).or_default();
+        let queue = self.waiting.entry(request.name().clone()).or_default();
         // Only such an owner asks twice, and the queue may be long.
         if request.is_owner_shared()
-            && let Some(earlier) = line.iter_mut().find(|waiter| waiter.owner == owner)
+            && let Some(earlier) = queue.iter_mut().find(|waiter| waiter.owner == owner)
         {
             (earlier.share, earlier.news) = (share, news);
             return;
@@ -231,20 +231,20 @@ impl Tables {
             since: Instant::now(),
             news,
         };
-        line.push_back(waiter);
+        queue.push_back(waiter);
     }
 
     pub(super) fn leave(&mut self, name: &LockName, news: &Arc<News>, now: Instant) {
-        let own = self.line(name).find(|waiter| Arc::ptr_eq(&waiter.news, news));
+        let own = self.queue(name).find(|waiter| Arc::ptr_eq(&waiter.news, news));
         if let Some(owner) = own.map(|waiter| waiter.owner) {
             self.remove_waiter(name, owner, now);
         }
     }
 
     fn remove_waiter(&mut self, name: &LockName, owner: OwnerId, now: Instant) {
-        let Some(line) = self.waiting.get_mut(name) else { return };
-        line.retain(|waiter| waiter.owner != owner);
-        if line.is_empty() {
+        let Some(queue) = self.waiting.get_mut(name) else { return };
+        queue.retain(|waiter| waiter.owner != owner);
+        if queue.is_empty() {
             self.waiting.remove(name);
         }
         self.wake(name, now);
@@ -266,11 +266,11 @@ impl Tables {
     }
 
     pub(super) fn waiters(&self, name: &LockName) -> Vec<WaiterInfo> {
-        self.line(name).map(Waiter::info).collect()
+        self.queue(name).map(Waiter::info).collect()
     }
 
     pub(super) fn break_waiter(&mut self, name: &LockName, id: &str) -> Option<WaiterInfo> {
-        let waiter = self.line(name).find(|waiter| waiter.owner.short() == id)?.clone();
+        let waiter = self.queue(name).find(|waiter| waiter.owner.short() == id)?.clone();
         waiter.news.is_removed.store(true, Ordering::Release);
         waiter.news.woken.notify_one();
         self.remove_waiter(name, waiter.owner, Instant::now());

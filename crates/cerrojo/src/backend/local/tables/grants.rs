@@ -89,7 +89,7 @@ impl Tables {
     fn acquire_beside(&mut self, mut group: Group, ask: &AcquireStep) -> Answer {
         if let Some(mut own) = self.live_share(&mut group, ask.owner)? {
             if own.broken {
-                // It has to end first.
+                // The owner's broken share must end before it gets a new one.
                 return self.refuse(&group, own.proof.take().into_iter().collect());
             }
             if let Some(granted) = self.lengthen_share(&mut group, own, ask.ttl_ns)? {

@@ -26,8 +26,8 @@ pub(super) const SELECT_LEASE: &str = "\
     SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total \
     FROM lease WHERE name = ?1";
 
-/// This process as a keeper, from its own proof if it has one.
-fn keeper(own_proof: Option<&str>) -> Outcome<Proof> {
+/// This process as a holder, from its own proof if it has one.
+fn holder(own_proof: Option<&str>) -> Outcome<Proof> {
     Ok(read_proof(own_proof)?.unwrap_or_else(Proof::unseen))
 }
 
@@ -78,7 +78,7 @@ impl Tables {
         self.step(|tables| tables.prolong(name, owner, ttl_ns))
     }
 
-    /// The same for an exclusive lease that is known to live.
+    /// Extends an exclusive lease that is known to be live, and never shortens it. `None`: it is another owner's, or broken.
     pub(super) fn lengthen(
         &self,
         name: &LockName,
@@ -108,9 +108,9 @@ impl Tables {
         ttl_ns: u64,
         proof: Option<&str>,
     ) -> Outcome<Option<Granted>> {
-        let own = keeper(proof)?;
-        self.rebind((name, owner), ttl_ns, |keepers, machine| match keepers {
-            Some(keepers) => Some(keepers.with(own, machine)),
+        let own = holder(proof)?;
+        self.rebind((name, owner), ttl_ns, |holders, machine| match holders {
+            Some(holders) => Some(holders.with(own, machine)),
             None => Some(own),
         })
     }
@@ -123,8 +123,8 @@ impl Tables {
         ttl_ns: u64,
         proof: Option<&str>,
     ) -> Outcome<Option<Granted>> {
-        let own = keeper(proof)?;
-        self.rebind((name, owner), ttl_ns, |keepers, machine| keepers?.without(&own, machine))
+        let own = holder(proof)?;
+        self.rebind((name, owner), ttl_ns, |holders, machine| holders?.without(&own, machine))
     }
 
     fn rebind(
@@ -190,7 +190,7 @@ impl Tables {
         if left > 0 { self.wake_next(name) } else { Ok(()) }
     }
 
-    /// The same, unless another process has taken the waiter's place.
+    /// Removes a waiter from its queue, unless another process has taken over its place.
     pub(crate) fn leave_from(
         &mut self,
         name: &LockName,
@@ -246,7 +246,7 @@ impl Tables {
         Ok(record)
     }
 
-    /// For a clock that cannot be compared with the one before.
+    /// Restarts all TTLs, for a clock that cannot be compared with the previous one.
     pub(super) fn restart_all_ttls(&self) -> Outcome<()> {
         self.records()?.into_iter().try_for_each(|row| match row.share {
             Share::Exclusive => self.restart_ttl(row).map(drop),

@@ -16,6 +16,7 @@ use crate::{
 const LOG_LONG_BYTES: u64 = 256 * 1_024;
 /// "CERR": marks the file as ours.
 pub(super) const APPLICATION_ID: i64 = 0x4345_5252;
+/// The schema version. It stays 1, because a higher number would lock format 1 programs out during an update.
 const SCHEMA: i64 = 1;
 /// Later additions to the schema: the name, the query that finds it, and the statement that creates it.
 const ADDED: [(&str, &str, &str); 4] = [
@@ -43,7 +44,7 @@ const ADDED: [(&str, &str, &str); 4] = [
 ];
 
 impl Tables {
-    /// Opens the database, making its tables or noting another boot where needed. The caller has the turn.
+    /// Opens the database, making its tables or noting another boot where needed. The caller has the write lock.
     pub(crate) fn open(db: Connection, machine: Machine) -> Outcome<Self> {
         let mut tables = Self {
             db,
@@ -100,7 +101,7 @@ impl Tables {
         self.db.pragma_update(None, "wal_autocheckpoint", 3_800)?;
         self.db.pragma_update(None, "journal_size_limit", signed(LOG_ROOM))?;
         self.db.pragma_update(None, "trusted_schema", false)?;
-        // In KiB. Renewals go through all leases, so that more of them would be kept without use.
+        // In KiB. Renewals go through all leases, so a larger cache would only keep pages that are not used again soon.
         self.db.pragma_update(None, "cache_size", -512)?;
         // Leaving is quick, and no process syncs on behalf of all when it is the last to leave.
         self.db.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;

@@ -1,7 +1,7 @@
 //! Who in a queue may enter beside the holders, and who is woken.
 //!
 //! Nobody passes a waiter that is blocked. So only the first blocked waiter watches the shares of a name: it looks for dead
-//! holders, and that wakes all who fit.
+//! holders, and that wakes all who fit. If all waiters watched all holders, each death would make every waiter read every share.
 
 use super::{
     Tables,

@@ -66,7 +66,7 @@ impl LeaseRow {
         self.granted_at > now
     }
 
-    /// The same lease, whose TTL counts from `now` on.
+    /// Restarts the lease's TTL at `now`.
     pub(super) fn counted_from(self, now: u64) -> Self {
         let ttl_ns = self.expires_at.saturating_sub(self.counts_from);
         let granted_at = self.granted_at.min(now);
@@ -137,7 +137,7 @@ pub(crate) fn nanos(ttl: Ttl) -> u64 {
     u64::try_from(ttl.get().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Now, read inside the transaction: waiting for the turn takes no part of a TTL.
+/// Now, read inside the transaction: waiting for the write lock takes no part of a TTL.
 pub(super) fn now() -> u64 {
     Instant::now().as_nanos()
 }

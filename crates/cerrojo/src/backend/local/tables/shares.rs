@@ -1,8 +1,9 @@
 //! The leases of readers and of permits.
 //!
-//! The shares of one name are a group. The name's row in `lease` stands for it: its owner is nobody's, it is bound to no
-//! process, and it ends with the longest share. So an older program sees the name as taken. Shares count only while
-//! that row stands, because an older program may remove or replace it.
+//! The shares of one name are a group. The name's row in `lease` stands for it: its owner is nobody's, it is bound to no process,
+//! and it ends with the longest share. So an older program sees the name as taken. Shares count only while that row stands,
+//! because an older program may remove or replace it. The row also has the sum of the shares, so a grant, renewal or release
+//! reads no other share.
 
 use std::{iter, time::Duration};
 
@@ -116,7 +117,7 @@ impl Tables {
         Ok(())
     }
 
-    /// For a clock that cannot be compared with the one before.
+    /// Restarts the TTLs of a group, for a clock that cannot be compared with the previous one.
     pub(super) fn restart_shares(&self, mut group: Group) -> Outcome<()> {
         for share in self.shares(&group, usize::MAX)? {
             self.update_share(&share.counted_from(self.now))?;

@@ -1,4 +1,4 @@
-//! Requests in orders, and clocks, that no process can be brought to from outside.
+//! Orders of requests and states of the clock that no test can cause from outside a process.
 
 mod shares;
 
@@ -164,7 +164,7 @@ fn a_holder_renews_nothing_that_has_ended_with_another_process() {
     }
 }
 
-/// That takes longer than all the rest of a request.
+/// Planning a statement again takes longer than all the rest of a request.
 #[test]
 fn no_statement_is_planned_anew_for_another_value() {
     let mut store = Store::new();

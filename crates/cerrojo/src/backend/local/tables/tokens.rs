@@ -1,5 +1,8 @@
-//! Fencing tokens. They follow the wall clock, so that a restored store repeats none. Their order rests only on the
-//! counter and the synced mark.
+//! Fencing tokens. They follow the wall clock, so that a restored store repeats none. Their order rests only on the counter and
+//! the synced mark.
+//!
+//! All names share one counter, so free rows can be deleted at once. Each grant raises it by one, or to the microseconds since
+//! 1970 if that is more. Tokens stay below the mark, and continue above it after a reboot.
 
 use rusqlite::params;
 
@@ -35,7 +38,7 @@ impl Tables {
         Ok(token)
     }
 
-    /// Moves the mark up when the last batches have come near it. The caller has the turn.
+    /// Moves the mark up when the last batches have come near it. The caller has the write lock.
     ///
     /// In two commits. A mark that SQLite recovers after a kill may never have been synced, so the limit for grants
     /// rises only after the sync.

@@ -106,15 +106,16 @@ fn a_break_by_the_first_release_breaks_every_share_but_no_later_one() {
 fn the_first_reader_wakes_those_whom_the_first_release_did_not() {
     let mut store = Store::new();
     store.take("exclusive", LONG_NS);
-    let line = ["shared", "shared", "shared", "exclusive", "shared"].map(|share| store.join(share));
+    let queue =
+        ["shared", "shared", "shared", "exclusive", "shared"].map(|share| store.join(share));
     store.run(OLD_FREE);
-    assert!(store.enters(&line[0]));
-    assert_eq!(store.woken(), [line[1].owner, line[2].owner, line[3].owner]);
-    assert!(!store.enters(&line[4]), "it has passed a writer");
+    assert!(store.enters(&queue[0]));
+    assert_eq!(store.woken(), [queue[1].owner, queue[2].owner, queue[3].owner]);
+    assert!(!store.enters(&queue[4]), "it has passed a writer");
     // The writer leaves as the first release does, which wakes nobody while the name is held.
     store.run("DELETE FROM waiter WHERE share IS NULL");
-    let waiting = store.step(|tables| tables.tick(line[4].queued.as_ref().unwrap()));
-    assert!(waiting.next.contains(&line[4].owner));
+    let waiting = store.step(|tables| tables.tick(queue[4].queued.as_ref().unwrap()));
+    assert!(waiting.next.contains(&queue[4].owner));
 }
 
 #[test]
