@@ -10,9 +10,9 @@ impl Local {
     ///
     /// # Errors
     ///
-    /// With nothing changed: [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) when the folder is on a network or shared filesystem, can be used by
-    /// others, is used in another time namespace, or was made by a newer version; [`ErrorKind::Corrupt`](crate::ErrorKind::Corrupt) when the
-    /// database is damaged; [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when it cannot be made or written, or the disk is full.
+    /// With nothing changed: [`ErrorKind::Invalid`] when the folder is on a network or shared filesystem, can be used by
+    /// others, is used in another time namespace, or was made by a newer version; [`ErrorKind::Corrupt`] when the
+    /// database is damaged; [`ErrorKind::Unavailable`] when it cannot be made or written, or the disk is full.
     ///
     /// # Cancel safety
     ///
