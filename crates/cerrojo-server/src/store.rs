@@ -109,7 +109,7 @@ impl Store {
 
     /// Whether the store answers now.
     pub(crate) async fn check(&self) -> bool {
-        let outcome = self.locker().holder_of(CHECKED_NAME).await.map(drop);
+        let outcome = read_once(&self.locker()).await;
         meters::store_checked(&outcome);
         match (self.is_up.swap(outcome.is_ok(), Ordering::Relaxed), &outcome) {
             (true, Err(error)) => tracing::warn!(%error, "the store does not answer"),
@@ -143,11 +143,16 @@ pub(crate) async fn retired(mut lockers: watch::Receiver<AnyLocker>, locker: &An
     let _ = lockers.changed().await;
     // Boxed: few waiters get this far.
     Box::pin(async {
-        while locker.holder_of(CHECKED_NAME).await.is_ok() {
+        while read_once(locker).await.is_ok() {
             clock::sleep(RETIRED_CHECK_INTERVAL).await;
         }
     })
     .await;
+}
+
+/// Makes the cheapest call that shows whether the store answers.
+async fn read_once(locker: &AnyLocker) -> cerrojo::Result<()> {
+    locker.holder(&CHECKED_NAME.parse()?).await.map(drop)
 }
 
 /// Connects to the store. Also returns its address.

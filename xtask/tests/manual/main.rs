@@ -108,7 +108,8 @@ fn every_page_that_source_code_names_exists() {
 
 #[test]
 fn pages_are_found_in_code() {
-    let code = "See docs/cli.md. Or `../docs/waiting.md#the-queue`, but not docs/{page}.md or docs/.";
+    let code =
+        "See docs/cli.md. Or `../docs/waiting.md#the-queue`, but not docs/{page}.md or docs/.";
     assert_eq!(Vec::from_iter(named_pages(code)), ["docs/cli.md", "docs/waiting.md#the-queue"]);
 }
 

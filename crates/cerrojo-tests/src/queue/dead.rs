@@ -40,7 +40,7 @@ pub async fn hand_over<S: QueueSite>(guard: Guard<S::Token>, next: &Child) -> Ou
 }
 
 /// The first child, which was passed over, enters behind the others, and not together with them.
-pub async fn enters_in_its_turn<S: QueueSite>(site: &S, children: &mut [Child]) -> Outcome {
+pub async fn enters_last<S: QueueSite>(site: &S, children: &mut [Child]) -> Outcome {
     site.until_waiting(2).await?;
     children[1].release()?;
     children[2].granted()?;
@@ -57,7 +57,7 @@ pub fn same<S: QueueSite>(site: &S, count: usize) -> Vec<String> {
 }
 
 // Proves: progress
-pub async fn a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_turn<S: QueueSite>(
+pub async fn a_stopped_head_delays_the_rest_by_two_seconds_and_enters_last<S: QueueSite>(
     site: S,
 ) -> Outcome {
     let (guard, mut children) = queued(&site, &same(&site, 3)).await?;
@@ -66,7 +66,7 @@ pub async fn a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_tur
     assert!(delay < PROVISIONAL + SLACK, "{delay:?}");
     // The thawed child reads the notification of a grant that has already expired.
     children[0].0.thaw()?;
-    enters_in_its_turn(&site, &mut children).await
+    enters_last(&site, &mut children).await
 }
 
 // Proves: progress
@@ -82,7 +82,7 @@ pub async fn a_head_that_is_cut_off_delays_the_rest_by_two_seconds<S: QueueSite>
     let delay = hand_over::<S>(guard, &children[1]).await?;
     assert!(delay < PROVISIONAL + SLACK, "{delay:?}");
     proxy.heal()?;
-    enters_in_its_turn(&site, &mut children).await
+    enters_last(&site, &mut children).await
 }
 
 // Proves: progress

@@ -8,7 +8,7 @@ use super::site::{PROVISIONAL, QueueSite, queued};
 use crate::{test::Outcome, time::LONG, waiter::NAME};
 
 /// A lock that was freed by hand, before anybody has noticed.
-pub async fn who_leaves_a_free_lock_passes_it_on<S: QueueSite>(site: S) -> Outcome {
+pub async fn a_waiter_that_leaves_a_free_lock_passes_it_on<S: QueueSite>(site: S) -> Outcome {
     site.hold_silently(60_000).await?;
     let mut waiters = queued(&site, &site.lockers(2).await?, 30_000).await?;
     site.until_at_rest().await?;

@@ -13,7 +13,7 @@ use crate::{
 };
 
 // Proves: progress
-pub async fn lost_news_are_noticed_by_the_next_in_line_and_by_the_tick<S: QueueSite>(
+pub async fn a_lost_notification_is_noticed_by_the_next_waiter_and_by_polling<S: QueueSite>(
     site: S,
 ) -> Outcome {
     let proxy = Proxy::start(site.port())?;

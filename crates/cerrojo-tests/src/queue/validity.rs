@@ -85,7 +85,9 @@ pub async fn a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant<S: Q
 
 /// The notification comes when more than half of the TTL is over.
 // Proves: loss-on-time
-pub async fn late_news_are_never_valid_beyond_the_servers_expiry<S: QueueSite>(site: S) -> Outcome {
+pub async fn a_late_notification_is_never_valid_beyond_the_servers_expiry<S: QueueSite>(
+    site: S,
+) -> Outcome {
     let (ttl, proxy) = (ttl(1_500), Proxy::start(site.port())?);
     let guard = site.locks().await?.acquire(NAME).await?;
     let waiter = Waiter::start(&site.locks_that_listen_at(proxy.port()).await?, ttl);
@@ -98,7 +100,7 @@ pub async fn late_news_are_never_valid_beyond_the_servers_expiry<S: QueueSite>(s
     enters_validly(&site, waiter, ttl.get()).await
 }
 
-pub async fn news_held_for_2_ttls_give_a_fresh_and_exclusive_guard<S: QueueSite>(
+pub async fn a_notification_held_for_2_ttls_gives_a_fresh_and_exclusive_guard<S: QueueSite>(
     site: S,
 ) -> Outcome {
     let (ttl, proxy) = (ttl(600), Proxy::start(site.port())?);

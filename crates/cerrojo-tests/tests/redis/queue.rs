@@ -16,7 +16,7 @@ use self::site::test;
 fn all() -> Vec<Trial> {
     let mut all = named![|name, proof| test(name, proof);
         waiters::a_killed_head_delays_nobody,
-        waiters::a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_turn,
+        waiters::a_stopped_head_delays_the_rest_by_two_seconds_and_enters_last,
         waiters::a_head_that_is_cut_off_delays_the_rest_by_two_seconds,
         waiters::two_stopped_heads_delay_the_rest_by_four_seconds,
         waiters::a_direct_grant_is_never_valid_beyond_the_servers_expiry,
@@ -36,7 +36,7 @@ fn all() -> Vec<Trial> {
         waiters::waiters_of_a_server_restarted_empty_all_enter,
         waiters::a_waiter_that_gives_up_leaves_nothing,
         waiters::a_wait_in_vain_names_who_has_the_lock_by_then,
-        waiters::who_leaves_a_free_lock_passes_it_on,
+        waiters::a_waiter_that_leaves_a_free_lock_passes_it_on,
         waiters::a_leave_that_is_lost_ends_by_its_lease,
         waiters::a_waiter_cancelled_at_the_hand_over_passes_the_lock_on,
         waiters::two_hundred_waiters_ask_seldom,

@@ -151,7 +151,7 @@ pub(crate) fn play_looking(url: &str) -> Result<()> {
     let locks = runtime.block_on(connect(url))?;
     say("connected");
     io::stdin().lines().next();
-    let mut look = Box::pin(locks.holder_of("free"));
+    let mut look = Box::pin(async { locks.holder(&"free".parse()?).await });
     runtime.block_on(async { assert!((&mut look).now_or_never().is_none()) });
     let_child_run(&runtime);
     say(&format!("holder: {:?}", runtime.block_on(look)?));

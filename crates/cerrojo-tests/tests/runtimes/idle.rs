@@ -35,7 +35,8 @@ fn calls(url: &str) -> Outcome {
     let idle = one_thread();
     let locks = idle.block_on(connect(&format!("{url}?call_limit_ms=1000")))?;
     let answers = runtime().block_on(async {
-        let (acquired, shown) = tokio::join!(locks.try_acquire("job"), locks.holder_of("job"));
+        let (acquired, shown) =
+            tokio::join!(locks.try_acquire("job"), async { locks.holder(&"job".parse()?).await });
         [acquired.err(), shown.err()]
     });
     answers.iter().flatten().try_for_each(|error| check_error(error, KINDS, &["runtime", "idle"]))

@@ -48,7 +48,7 @@ pub(crate) async fn connect(url: &str) -> cerrojo::Result<AnyLocker> {
 
 /// The short owner id of the holder, as a new client sees it.
 pub(crate) fn holder(url: &str, name: &str) -> Outcome<Option<String>> {
-    let holder = runtime().block_on(async { connect(url).await?.holder_of(name).await })?;
+    let holder = runtime().block_on(async { connect(url).await?.holder(&name.parse()?).await })?;
     Ok(holder.map(|holder| holder.owner))
 }
 

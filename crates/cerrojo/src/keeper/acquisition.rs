@@ -28,7 +28,7 @@ use crate::{
     runtime::{
         backoff::{Backoff, Pauses},
         process::Process,
-        scheduling::let_others_take_it,
+        scheduling::evict_lifo_slot,
     },
     spi::{
         Acquired, Admission, ArcBackend, BoxLease, CALL_LIMIT, CancelHandle, Load, Refusal,
@@ -134,7 +134,7 @@ pub(super) async fn obtain(
                 if !Box::pin(give_back(shared, request)).await && may_be_granted {
                     let (shared, request) = (Arc::clone(shared), request.clone());
                     drop(tokio::spawn(give_back_later(shared, request, cleanup, open.clone())));
-                    let_others_take_it();
+                    evict_lifo_slot();
                 } else {
                     cleanup.disarm();
                 }

@@ -16,7 +16,7 @@ use std::{
 use tokio::{runtime::Handle, sync::oneshot};
 
 use super::schedule::{Due, Schedule, Scheduled, Ticket, Work};
-use crate::{clock::Instant, runtime::scheduling::let_others_take_it};
+use crate::{clock::Instant, runtime::scheduling::evict_lifo_slot};
 
 /// When the work moves to a task of its own. The caller may stop polling while other calls wait for a resource that the work
 /// holds, such as a session.
@@ -58,7 +58,7 @@ impl<T: Send + 'static> InlineTask<T> {
             drop(self.await);
             drop(kept);
         }));
-        let_others_take_it();
+        evict_lifo_slot();
     }
 
     fn take_new(&mut self) -> Option<Work<T>> {
@@ -197,7 +197,7 @@ impl<T: Send + 'static> Drop for InlineTask<T> {
         if let Some(work) = work {
             // A runtime that has ended drops it.
             drop(self.runtime.spawn(work));
-            let_others_take_it();
+            evict_lifo_slot();
         }
     }
 }

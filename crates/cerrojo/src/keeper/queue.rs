@@ -21,7 +21,7 @@ use super::{
     schedule::{Due, Schedule, Scheduled, Ticket, Work},
     status::LostSignal,
 };
-use crate::{LockName, Share, runtime::scheduling::let_others_take_it, spi::Wait};
+use crate::{LockName, Share, runtime::scheduling::evict_lifo_slot, spi::Wait};
 
 /// The names for which tasks of this locker have a slot.
 #[derive(Debug, Default)]
@@ -237,7 +237,7 @@ impl Queue {
         drop(names);
         if !woken.is_empty() {
             woken.iter().for_each(|waiter| waiter.woken.notify_one());
-            let_others_take_it();
+            evict_lifo_slot();
         }
     }
 

@@ -30,7 +30,7 @@ use super::{
 use crate::{
     Error, LeaseState, LockName, LostSignal, Result, Share, Ttl,
     clock::Instant,
-    runtime::{backoff::Backoff, process::Process, scheduling::let_others_take_it},
+    runtime::{backoff::Backoff, process::Process, scheduling::evict_lifo_slot},
     spi::BoxLease,
 };
 
@@ -231,7 +231,7 @@ impl LeaseRecord {
                 drop(location);
                 if let Some(waker) = waker {
                     waker.wake();
-                    let_others_take_it();
+                    evict_lifo_slot();
                 }
             }
             Location::Ended => {

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, LockName, Result, clock,
-    runtime::{backoff::Backoff, scheduling::let_others_take_it},
+    runtime::{backoff::Backoff, scheduling::evict_lifo_slot},
     spi::{CALL_LIMIT, Request, not_held},
 };
 
@@ -43,7 +43,7 @@ pub(super) fn end_in_caller(
             drop(kept);
         } else {
             drop(tokio::spawn(retry(record, kept, cleanup)));
-            let_others_take_it();
+            evict_lifo_slot();
         }
         drop(listed);
         result

@@ -20,7 +20,7 @@ use tokio::{
 
 use crate::{
     clock::{self, Instant},
-    runtime::scheduling::let_others_take_it,
+    runtime::scheduling::evict_lifo_slot,
 };
 
 /// A future that owns all that it needs.
@@ -107,7 +107,7 @@ impl Schedule {
             drop(timetables);
             if let Some(task) = woken {
                 task.notify_one();
-                let_others_take_it();
+                evict_lifo_slot();
             }
             return Some(due);
         }
@@ -119,7 +119,7 @@ impl Schedule {
         // A runtime that is ending drops the task at once, and the task then locks the timetables to remove its own.
         drop(timetables);
         drop(runtime.spawn(task.run()));
-        let_others_take_it();
+        evict_lifo_slot();
         Some(due)
     }
 
@@ -153,7 +153,7 @@ impl Schedule {
         drop(removed);
         if was_empty {
             task.notify_one();
-            let_others_take_it();
+            evict_lifo_slot();
         }
         None
     }

@@ -13,7 +13,6 @@ use crate::{
     runtime::backoff::{Backoff, Pauses},
 };
 
-
 /// The pauses between campaigns on a store that fails. Only the deadline or the locker's close ends these retries.
 const OUTAGE_PAUSES: Pauses = Pauses::millis(100, 5_000);
 

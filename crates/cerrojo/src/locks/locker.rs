@@ -18,6 +18,8 @@ use super::{
     request::{IntoLockName, IntoTtl, share_setters},
     sets::NameList,
 };
+#[cfg(doc)]
+use crate::LockRequest;
 use crate::{
     AcquireAll, AcquireAny, Activity, AfterTerm, BoundTo, Delegated, Error, ErrorKind, Guard,
     HolderInfo, Identity, Leaders, LockName, Options, OwnerId, OwnerOrigin, Renewed, Result, Share,
@@ -26,8 +28,6 @@ use crate::{
     keeper::delegation,
     spi::{ArcBackend, Backend, Break, Request, TokenOf, erased::erase},
 };
-#[cfg(doc)]
-use crate::LockRequest;
 
 /// A locker with its backend in its type, for code that is generic over stores. Most programs use [`FencedLocker`](crate::FencedLocker), which has all
 /// these methods too. Cheap to clone; clones share everything.

@@ -6,7 +6,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 ///
 /// A worker keeps the task that it woke last in a slot from which other workers cannot steal, even if the running task blocks.
 /// Spawning an empty task pushes the woken one out of that slot.
-pub(crate) fn let_others_take_it() {
+pub(crate) fn evict_lifo_slot() {
     if let Ok(runtime) = Handle::try_current()
         && runtime.runtime_flavor() != RuntimeFlavor::CurrentThread
     {

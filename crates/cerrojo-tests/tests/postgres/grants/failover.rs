@@ -247,7 +247,8 @@ pub(crate) async fn a_restart_lengthens_no_lease(_: Site) -> Outcome {
     site.server.restart()?;
     let locks = site.locks().await?;
     assert_eq!(kind(locks.try_acquire("a").await), Some(ErrorKind::Contended));
-    let left = locks.holder_of("a").await?.and_then(|holder| holder.ends_in).ok_or("it is free")?;
+    let left =
+        locks.holder(&"a".parse()?).await?.and_then(|holder| holder.ends_in).ok_or("it is free")?;
     assert!(left <= Duration::from_secs(600), "{left:?}");
     Ok(())
 }
@@ -280,7 +281,7 @@ pub(crate) async fn a_dead_waiter_does_not_come_back_with_a_restart_or_a_promoti
     }
     let is_free = async |name| {
         let locks = pair.locks().await?;
-        until("an answer", async || Ok(locks.holder_of(name).await.is_ok())).await?;
+        until("an answer", async || Ok(locks.holder(&name.parse()?).await.is_ok())).await?;
         Outcome::Ok(locks.try_acquire(name).await?.release().await?)
     };
     pair.primary.server.restart()?;

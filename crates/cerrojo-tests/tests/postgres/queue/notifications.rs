@@ -15,8 +15,8 @@ use super::site::{Site, open, release};
 use crate::server::OnServer;
 
 pub(crate) use cerrojo_tests::queue::notifications::{
+    a_lost_notification_is_noticed_by_the_next_waiter_and_by_polling as a_lost_notification_is_noticed_by_the_next_waiter_and_by_the_tick,
     holders_that_crash_one_after_another_cost_one_ttl_each,
-    lost_news_are_noticed_by_the_next_in_line_and_by_the_tick as a_lost_notification_is_noticed_by_the_next_waiter_and_by_the_tick,
     the_next_enters_right_after_the_ttl_of_a_silent_holder,
     what_is_freed_by_hand_is_noticed_by_the_tick as a_row_freed_by_hand_is_noticed_by_the_tick,
 };

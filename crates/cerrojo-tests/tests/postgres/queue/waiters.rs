@@ -7,24 +7,24 @@ use cerrojo_testbed::{Direction, Proxy};
 pub(crate) use cerrojo_tests::queue::{
     dead::{
         a_head_that_is_cut_off_delays_the_rest_by_two_seconds,
-        a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_turn,
+        a_stopped_head_delays_the_rest_by_two_seconds_and_enters_last,
         two_stopped_heads_delay_the_rest_by_four_seconds,
     },
-    ends::who_leaves_a_free_lock_passes_it_on,
+    ends::a_waiter_that_leaves_a_free_lock_passes_it_on,
     order::ten_enter_in_order_and_no_newcomer_overtakes as ten_stores_enter_in_order_and_no_newcomer_overtakes,
     validity::{
         a_direct_grant_is_never_valid_beyond_the_servers_expiry,
         a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_expiry,
         a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant,
-        late_news_are_never_valid_beyond_the_servers_expiry as a_late_notification_is_never_valid_beyond_the_servers_expiry,
-        news_held_for_2_ttls_give_a_fresh_and_exclusive_guard as a_notification_held_for_2_ttls_gives_a_fresh_and_exclusive_guard,
+        a_late_notification_is_never_valid_beyond_the_servers_expiry,
+        a_notification_held_for_2_ttls_gives_a_fresh_and_exclusive_guard,
     },
 };
 use cerrojo_tests::{
     LONG, Outcome, kind_of,
     queue::{
         PROVISIONAL, QueueSite, SLACK,
-        dead::{enters_in_its_turn, hand_over, queued, same},
+        dead::{enters_last, hand_over, queued, same},
         ends::cancelled_at_the_hand_over,
     },
     rounds, ttl, until,
@@ -97,7 +97,7 @@ pub(crate) async fn a_head_of_whom_nothing_was_heard_for_long_has_left_the_queue
     site.until_waiting(1).await?;
     // It comes again, behind the others.
     children[0].0.thaw()?;
-    enters_in_its_turn(&site, &mut children).await
+    enters_last(&site, &mut children).await
 }
 
 // Proves: clean-up

@@ -7,13 +7,13 @@ use cerrojo_testbed::{Direction, Proxy};
 pub(crate) use cerrojo_tests::queue::{
     dead::{
         a_head_that_is_cut_off_delays_the_rest_by_two_seconds,
-        a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_turn,
+        a_stopped_head_delays_the_rest_by_two_seconds_and_enters_last,
         two_stopped_heads_delay_the_rest_by_four_seconds,
     },
-    ends::who_leaves_a_free_lock_passes_it_on,
+    ends::a_waiter_that_leaves_a_free_lock_passes_it_on,
     notifications::{
+        a_lost_notification_is_noticed_by_the_next_waiter_and_by_polling as a_lost_push_is_noticed_by_the_next_waiter_and_by_the_tick,
         holders_that_crash_one_after_another_cost_one_ttl_each,
-        lost_news_are_noticed_by_the_next_in_line_and_by_the_tick as a_lost_push_is_noticed_by_the_next_waiter_and_by_the_tick,
         the_next_enters_right_after_the_ttl_of_a_silent_holder,
         what_is_freed_by_hand_is_noticed_by_the_tick as a_key_deleted_by_hand_is_noticed_by_the_tick,
     },
@@ -22,8 +22,8 @@ pub(crate) use cerrojo_tests::queue::{
         a_direct_grant_is_never_valid_beyond_the_servers_expiry,
         a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_expiry,
         a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant,
-        late_news_are_never_valid_beyond_the_servers_expiry as a_late_push_is_never_valid_beyond_the_servers_expiry,
-        news_held_for_2_ttls_give_a_fresh_and_exclusive_guard as a_push_held_for_2_ttls_gives_a_fresh_and_exclusive_guard,
+        a_late_notification_is_never_valid_beyond_the_servers_expiry as a_late_push_is_never_valid_beyond_the_servers_expiry,
+        a_notification_held_for_2_ttls_gives_a_fresh_and_exclusive_guard as a_push_held_for_2_ttls_gives_a_fresh_and_exclusive_guard,
     },
 };
 use cerrojo_tests::{

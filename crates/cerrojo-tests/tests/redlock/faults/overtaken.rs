@@ -1,8 +1,7 @@
 //! Requests that arrive late, and breaks that do not reach all nodes at once.
 
 use cerrojo::{
-    Break, ErrorKind, LeaseState, LockName, Locker, OwnerId, Share, clock,
-    spi::Request,
+    Break, ErrorKind, LeaseState, LockName, Locker, OwnerId, Share, clock, spi::Request,
 };
 use cerrojo_tests::{
     LONG, Outcome, eventually,

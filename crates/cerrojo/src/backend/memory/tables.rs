@@ -16,7 +16,7 @@ use crate::{
     Activity, FencedGrant, HolderInfo, Identity, LockName, OwnerId, Result, Share, StoreId, Ttl,
     WaiterInfo,
     clock::Instant,
-    runtime::scheduling::let_others_take_it,
+    runtime::scheduling::evict_lifo_slot,
     spi::{Admission, Break, Load, Request, no_downgrade, not_held, other_total},
 };
 
@@ -210,7 +210,7 @@ impl Tables {
             }
             load = load.with(waiter.share);
             waiter.news.woken.notify_one();
-            let_others_take_it();
+            evict_lifo_slot();
         }
     }
 
