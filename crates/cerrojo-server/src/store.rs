@@ -151,7 +151,7 @@ pub(crate) async fn retired(mut lockers: watch::Receiver<AnyLocker>, locker: &An
 }
 
 /// Makes the cheapest call that shows whether the store answers.
-async fn read_once(locker: &AnyLocker) -> cerrojo::Result<()> {
+async fn read_once(locker: &AnyLocker) -> Result<()> {
     locker.holder(&CHECKED_NAME.parse()?).await.map(drop)
 }
 

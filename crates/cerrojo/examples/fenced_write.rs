@@ -23,7 +23,7 @@ use std::{
 };
 
 use cerrojo::{
-    FencedGuard, Locker, Ttl,
+    FencedGuard, FencedLocker,
     backend::local::Local,
     fence::{FileError, file::FencedFile},
 };
@@ -98,8 +98,9 @@ impl Account {
 /// Takes the lock, reads, waits for the word to go on, and writes.
 #[tokio::main(worker_threads = 1)]
 async fn book(payment: u64, account: &Account) -> Result<()> {
-    let locks = Locker::new(Local::connect(account.folder.join("locks")).await?);
-    let guard = locks.acquire("account").ttl(Ttl::secs(1)?).wait(Duration::from_secs(20)).await?;
+    let locks = FencedLocker::new(Local::connect(account.folder.join("locks")).await?);
+    let guard =
+        locks.acquire("account").ttl(Duration::from_secs(1)).wait(Duration::from_secs(20)).await?;
     let balance = account.read(&guard).await?;
     println!("takes the lock with token {}, reads {balance}", guard.token());
     wait_for_word()?;

@@ -194,7 +194,7 @@ pub async fn a_release_by_the_owner_id_that_is_overtaken_by_a_renewal_frees_noth
     Ok(guard.release().await?)
 }
 
-/// The keeper's own renewals are heartbeats, which leave no trace in its entry. It may lose its lock, but not early.
+/// The holder's own renewals are heartbeats, which leave no trace in its entry. It may lose its lock, but not early.
 // Proves: unknown-outcome
 pub async fn a_release_or_break_that_is_overtaken_by_heartbeats_ends_no_lease_early<S: Store>(
     site: Site<S>,
@@ -213,7 +213,7 @@ pub async fn a_release_or_break_that_is_overtaken_by_heartbeats_ends_no_lease_ea
         };
         assert!(kind(detour.delay_after_a_look(late).await?).is_some(), "it was not late");
         detour.arrived().await?;
-        assert!(locks.try_acquire(&name).await.is_err(), "freed within the keeper's validity");
+        assert!(locks.try_acquire(&name).await.is_err(), "freed within the holder's validity");
         Ok(())
     };
     overtaken("released", false).await?;

@@ -41,8 +41,8 @@ pub fn tests<S: FaultSite>(shared: &S::Shared) -> Vec<Trial> {
         // Proves: progress
         S::test(shared, "a_wait_that_ends_in_an_outage_is_no_refusal", wait_into_an_outage),
         // Proves: breaking, detached-lease
-        S::test(shared, "a_broken_guard_that_is_dropped_leaves_a_longer_promise", broken_keeper),
-        S::test(shared, "a_keeper_with_a_shorter_ttl_keeps_a_longer_promise", shorter_keeper),
+        S::test(shared, "a_broken_guard_that_is_dropped_leaves_a_longer_promise", broken_holder),
+        S::test(shared, "a_holder_with_a_shorter_ttl_keeps_a_longer_promise", shorter_holder),
     ]
 }
 
@@ -214,7 +214,7 @@ async fn broken<S: FaultSite>(site: S, when: Break) -> Outcome {
     Ok(next.release().await?)
 }
 
-async fn shorter_keeper(site: impl FaultSite) -> Outcome {
+async fn shorter_holder(site: impl FaultSite) -> Outcome {
     let two = Two::meet(site).await?;
     let guard = two.slow.acquire(NAME).ttl(ttl(3_000)).await?;
     two.site.until_held_everywhere(NAME, guard.owner()).await?;
@@ -283,8 +283,8 @@ async fn wait_into_an_outage<S: FaultSite>(site: S) -> Outcome {
     Err("each wait had ended before the outage".into())
 }
 
-/// The keeper's own renewal has read the longer end, so an unchanged lease is no proof that nobody relies on it.
-async fn broken_keeper<S: FaultSite>(site: S) -> Outcome {
+/// The holder's own renewal has read the longer end, so an unchanged lease is no proof that nobody relies on it.
+async fn broken_holder<S: FaultSite>(site: S) -> Outcome {
     let two = Two::meet(site).await?;
     let guard = two.slow.acquire(NAME).ttl(ttl(3_000)).await?;
     two.site.until_held_everywhere(NAME, guard.owner()).await?;

@@ -33,7 +33,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         sessions::a_child_that_was_forked_after_a_connect_connects_again,
         sessions::a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease,
         sessions::each_of_many_readers_is_released_by_its_owner_id,
-        sessions::a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl,
+        sessions::a_slow_renewal_by_the_owner_id_leaves_the_holder_its_whole_ttl,
         sessions::a_session_withdraws_only_its_own_entries,
         sessions::an_entry_is_either_moved_or_removed,
     ];

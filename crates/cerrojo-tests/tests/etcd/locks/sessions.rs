@@ -104,7 +104,7 @@ pub(crate) async fn an_entry_is_either_moved_or_removed(site: Site) -> Outcome {
 }
 
 /// The renewal's new lease is already old when the lock moves to it, and the holder has sent heartbeats meanwhile.
-pub(crate) async fn a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl(
+pub(crate) async fn a_slow_renewal_by_the_owner_id_leaves_the_holder_its_whole_ttl(
     site: Site,
 ) -> Outcome {
     let (way, slow) = (Proxy::start(site.server.port())?, Proxy::start(site.server.port())?);
@@ -112,8 +112,8 @@ pub(crate) async fn a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_t
         let url = format!("etcd://{}/{}?call_limit_ms=8000", proxy.address(), site.prefix);
         connected(|| Etcd::connect(&url)).await
     };
-    let (keeper, renewer) = (Locker::new(by(&way).await?), by(&slow).await?);
-    let guard = keeper.acquire(NAME).ttl(ttl(6_000)).await?;
+    let (holder, renewer) = (Locker::new(by(&way).await?), by(&slow).await?);
+    let guard = holder.acquire(NAME).ttl(ttl(6_000)).await?;
     slow.delay(Direction::ToServer, millis(1_500))?;
     renewer.renew(&NAME.parse()?, guard.owner(), ttl(6_000)).await?;
     way.hold(Direction::ToServer)?;
@@ -180,18 +180,18 @@ pub(crate) async fn a_shorter_renewal_or_resume_does_not_restart_the_longer_ttl(
     Ok(guard.release().await?)
 }
 
-/// The keeper's session is older than the promise, but not old enough for a routine heartbeat.
+/// The holder's session is older than the promise, but not old enough for a routine heartbeat.
 // Proves: detached-lease
 pub(crate) async fn a_resume_into_an_older_session_does_not_shorten_the_lease(
     site: Site,
 ) -> Outcome {
-    let ((_, keeper), (_, script)) = (site.locks().await?, site.locks().await?);
-    let older = keeper.acquire("older").ttl(ttl(600_000)).await?;
+    let ((_, holder), (_, script)) = (site.locks().await?, site.locks().await?);
+    let older = holder.acquire("older").ttl(ttl(600_000)).await?;
     eventually("an older session", || Ok(lease(&site, "older")?.1 < 597)).await?;
     let guard = script.acquire("job").ttl(ttl(600_000)).await?;
     let (name, owner, detached_at) = (guard.name().clone(), guard.owner(), Instant::now());
     guard.detach().await?;
-    let resumed = keeper.resume(&name, owner, ttl(600_000)).await?;
+    let resumed = holder.resume(&name, owner, ttl(600_000)).await?;
     // etcd rounds down.
     let (left, passed) = (lease(&site, "job")?.1 + 1, Instant::now().since(detached_at));
     assert!(left + passed.as_secs() + 1 >= 600, "{left} s are left after {passed:?}");

@@ -81,7 +81,7 @@ pub(crate) async fn a_break_that_was_given_up_leaves_the_next_holder_alone(site:
     Ok(())
 }
 
-/// The keeper's own renewals are heartbeats, which leave no trace in its entry. It may lose its lock, but not early.
+/// The holder's own renewals are heartbeats, which leave no trace in its entry. It may lose its lock, but not early.
 // Proves: unknown-outcome
 pub(crate) async fn a_release_or_break_that_was_given_up_ends_no_kept_lease_early(
     site: Site,
@@ -100,7 +100,7 @@ pub(crate) async fn a_release_or_break_that_was_given_up_ends_no_kept_lease_earl
             slow.give_up_after(look, async move { outsider.release(&of, owner).await }).await?;
         }
         slow.arrive().await?;
-        assert!(locks.holder(&name).await?.is_some(), "free within the keeper's validity");
+        assert!(locks.holder(&name).await?.is_some(), "free within the holder's validity");
         drop(guard);
     }
     Ok(())

@@ -14,7 +14,7 @@ use crate::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn the_keeper_goes_on_after_a_renewal_by_owner_id() {
+async fn the_holder_goes_on_after_a_renewal_by_owner_id() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut kept = [granted(&locks, "a", secs(6)).await];
@@ -75,7 +75,7 @@ async fn keep(kept: &mut [Leased; 1], length: Duration) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_longer_renewal_outlasts_the_keeper() {
+async fn a_longer_renewal_outlasts_the_holder() {
     for keeps_on in [0, 2, 20] {
         let script = Script::default();
         let (locks, others) = (shared(&script), shared(&script));
@@ -135,7 +135,7 @@ async fn a_resume_never_shortens_a_promise() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_resumed_lock_without_a_keeper_ends_with_its_ttl() {
+async fn a_resumed_lock_without_a_holder_ends_with_its_ttl() {
     let script = Script::default();
     let locks = shared(&script);
     let mut kept = [granted(&locks, "kept", secs(300)).await];
@@ -153,7 +153,7 @@ async fn a_resumed_lock_without_a_keeper_ends_with_its_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_resume_leaves_the_lock_with_its_keeper() {
+async fn a_failed_resume_leaves_the_lock_with_its_holder() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut kept = [granted(&locks, "a", secs(6)).await];
@@ -167,7 +167,7 @@ async fn a_failed_resume_leaves_the_lock_with_its_keeper() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_resume_in_the_keepers_own_session_takes_nothing_from_it() {
+async fn a_failed_resume_in_the_holders_own_session_takes_nothing_from_it() {
     let script = Script::default();
     let locks = shared(&script);
     let mut kept = [granted(&locks, "a", secs(6)).await];
@@ -193,7 +193,7 @@ async fn moving(
 
 /// The keeper renews during the call, and no more after it.
 #[tokio::test(start_paused = true)]
-async fn a_resume_that_fails_late_leaves_the_keeper_its_validity() {
+async fn a_resume_that_fails_late_leaves_the_holder_its_validity() {
     let script = Script::default();
     let locks = shared(&script);
     let mut busy = [granted(&locks, "b", secs(6)).await];

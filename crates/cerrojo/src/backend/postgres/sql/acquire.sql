@@ -29,8 +29,8 @@ BEGIN
     IF table_oid <> '"cerrojo"."lock"'::regclass::oid::bigint THEN
         RAISE EXCEPTION 'these tables are another store than those that were greeted' USING ERRCODE = 'CR006';
     END IF;
-    -- One name that is free is usual: a statement that also does what lock_begin does takes two thirds of the time. It locks the row first, and updates it as it
-    -- is by then: a token is taken under that lock.
+    -- The usual request has one name, which is free. One statement serves it, without lock_begin, in two thirds of the time.
+    -- It locks the row before it updates it, so the token is taken under that lock.
     IF is_alone THEN
         ignored := set_config('lock_timeout', '1000', true);
         clock_us := extract(epoch FROM clock_timestamp()) * 1000000;
@@ -56,7 +56,7 @@ BEGIN
         INTO requests, outcomes, tokens, held FROM unnest(names) WITH ORDINALITY AS r (name, request);
         RETURN;
     END IF;
-    -- The same for many.
+    -- In a batch, one statement grants all names that are free.
     IF NOT is_alone THEN
         WITH free AS (
             SELECT r.* FROM unnest(names, owners, ttls_ms, identities) WITH ORDINALITY AS r (name, owner, ttl_ms, identity, request)
@@ -140,7 +140,7 @@ BEGIN
             AND held.expires_at <= clock_timestamp() + held.ttl_ms * interval '1 ms' THEN
             RETURN "cerrojo"."lock_held"(held, 0);
         END IF;
-        -- A place in the line, and a new TTL, leave the key alone: a guarded transaction is in nobody's way here.
+        -- Joining the queue or setting a new TTL does not change the row's key, so neither waits for a guarded transaction.
         SELECT l.* INTO held FROM "cerrojo"."lock" l WHERE l.name = of_name FOR NO KEY UPDATE SKIP LOCKED;
         IF NOT FOUND THEN
             RETURN busy;

@@ -25,8 +25,8 @@
 -- A client that is idle inside the transaction for longer than the TTL, frozen or cut off, is disconnected by the server, and its transaction has
 -- changed nothing; so is one that does not read what it has asked for over TCP. A shorter limit that the session has already stays.
 
--- Each guarded transaction writes its name's row in this table, and so waits for the previous one. The stored names and function
--- bodies call that row a "turn". A holder of permits has a row of its own, whose name has the token as a second line. Only a
+-- Each guarded transaction writes its name's row in this table, and so waits for the previous one. The stored names
+-- call that row a "turn". A holder of permits has a row of its own, whose name has the token as a second line. Only a
 -- session that has locked the name's row in "lock" comes here.
 --
 -- An advisory lock would not do: REPEATABLE READ would keep a stale snapshot after the wait, whereas a write fails. The row in
@@ -93,7 +93,7 @@ BEGIN
     IF NOT FOUND THEN
         RETURN NULL;
     ELSIF own.share = 'shared' THEN
-        -- A turn that nobody else waits for: it only reveals a savepoint.
+        -- Nobody else waits for this row of lock_turn. Writing it only reveals a savepoint.
         written := "cerrojo"."lock_seal"(chr(10) || pg_current_xact_id()::text, with_token, own.ttl_ms);
         DELETE FROM "cerrojo"."lock_turn" t WHERE t.ctid = written;
     ELSE

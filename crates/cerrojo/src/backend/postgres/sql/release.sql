@@ -61,7 +61,7 @@ DECLARE
     ignored text;
     ask record;
 BEGIN
-    -- One name for which nobody waits is usual: as in lock_acquire.
+    -- The usual request has one name, for which nobody waits. One statement serves it, without lock_begin.
     IF is_alone THEN
         ignored := set_config('lock_timeout', '1000', true);
         clock_us := extract(epoch FROM clock_timestamp()) * 1000000;
@@ -80,7 +80,7 @@ BEGIN
         END IF;
     END IF;
     clock_us := "cerrojo"."lock_begin"(names[1], patience_ms);
-    -- The same for many.
+    -- In a batch, one statement releases all names for which nobody waits.
     IF NOT is_alone THEN
         WITH own AS (
             SELECT r.name, r.request FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
