@@ -42,7 +42,7 @@ use crate::{
     names::Names,
     output::Output,
     reexec::{close_inherited, this_program},
-    request::{self, LockRequest},
+    request::{self, CommandRequest},
     stderr, store,
 };
 
@@ -289,12 +289,12 @@ impl HoldOrder {
     }
 
     /// The lease is bound to both processes. If only the background holder dies, the lock stays held until its TTL ends.
-    fn request<'a>(&'a self, names: &'a Names) -> io::Result<LockRequest<'a>> {
+    fn request<'a>(&'a self, names: &'a Names) -> io::Result<CommandRequest<'a>> {
         let watched = u32::try_from(self.pid).map_err(io::Error::other)?;
         let processes = vec![watched, std::process::id()];
         let bound_to = BoundTo::All { processes, groups: Vec::new() };
         let share = self.share.parse().map_err(io::Error::other)?;
-        Ok(LockRequest { names, share, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
+        Ok(CommandRequest { names, share, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
     }
 
     fn grant(&self, guard: &AnyGuard) -> Answer {

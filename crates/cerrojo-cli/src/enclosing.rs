@@ -19,7 +19,7 @@ use crate::{args::LockArgs, names::Names, store};
 const OWNERS: &str = "CERROJO_LOCK_HOLDERS";
 /// A JSON array of [`Hold`]s, the innermost last.
 const HOLDS: &str = "CERROJO_LOCK_HOLDS";
-/// The room for [`HOLDS`] in the message to the guardian, beside the longest names. It is a JSON string there.
+/// The room for [`HOLDS`] in the message to the launcher, beside the longest names. It is a JSON string there.
 const HOLDS_MAX_BYTES: usize = 12 * 1024;
 
 #[derive(Debug, Deserialize, Serialize)]

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) type Held = Guards<AnyGuard>;
 
 /// What a command asks of the store.
-pub(crate) struct LockRequest<'a> {
+pub(crate) struct CommandRequest<'a> {
     pub(crate) names: &'a Names,
     pub(crate) share: Share,
     pub(crate) ttl: Ttl,
@@ -27,7 +27,7 @@ pub(crate) struct LockRequest<'a> {
     pub(crate) bound_to: BoundTo,
 }
 
-impl LockRequest<'_> {
+impl CommandRequest<'_> {
     /// Waits for the locks, and reports a long wait on stderr. Dropping the future leaves the store's queue.
     pub(crate) async fn acquire(&self, store: &AnyLocker, output: Output) -> Result<Held> {
         let Self { names, share, lock_args, .. } = *self;

@@ -19,7 +19,7 @@ use crate::{
     names::Names,
     output::{self, Output},
     progress::{Awaited, with_progress},
-    request::{self, LockRequest, retry_while_total_differs},
+    request::{self, CommandRequest, retry_while_total_differs},
     signals::{Signals, Waited, unless_interrupted},
     stderr, store,
 };
@@ -157,7 +157,7 @@ async fn for_new_owner(
 async fn acquire(args: &AcquireArgs, store: &AnyLocker, output: Output) -> Result<AnyGuard> {
     let AcquireArgs { name, share, ttl, lock_args, .. } = args;
     let (names, share) = (&Names::from(name), share.get());
-    let request = LockRequest { names, share, ttl: *ttl, lock_args, bound_to: BoundTo::Nothing };
+    let request = CommandRequest { names, share, ttl: *ttl, lock_args, bound_to: BoundTo::Nothing };
     request::only(request.acquire(store, output).await?)
 }
 

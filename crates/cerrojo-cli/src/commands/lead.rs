@@ -13,7 +13,7 @@ use crate::{
     guardian::GuardianHandle,
     names::Names,
     output::Output,
-    request::{Held, LockRequest},
+    request::{CommandRequest, Held},
     runner::{Job, Runner, is_answered, tokens},
     signals::{Children, Signals, Waited, unless_interrupted},
     store,
@@ -117,7 +117,7 @@ impl Candidate<'_> {
     async fn campaign(&self, bound_to: BoundTo) -> Result<Held> {
         let Self { job, store, lock_args, .. } = self;
         let (names, ttl) = (job.names, job.args.ttl);
-        let request = LockRequest { names, share: Share::Exclusive, ttl, lock_args, bound_to };
+        let request = CommandRequest { names, share: Share::Exclusive, ttl, lock_args, bound_to };
         loop {
             match request.acquire(store, job.output).await {
                 Err(error) if store::is_outage(&error) => {

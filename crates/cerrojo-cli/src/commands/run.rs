@@ -15,7 +15,7 @@ use crate::{
     guardian::GuardianHandle,
     names::Names,
     output::Output,
-    request::{Held, LockRequest},
+    request::{CommandRequest, Held},
     runner::{Job, Runner, is_loss, tokens, warn_of_failures},
     signals::{Children, Signals, Waited, unless_interrupted},
     store,
@@ -84,7 +84,7 @@ impl Run<'_> {
         let (names, share, ttl) = (job.names, args.share.get(), job.args.ttl);
         // With `--hold-at-least` the lease must outlive all processes, so it is bound to none.
         let bound_to = args.hold_at_least.map_or(runner.bound_to(), |_| BoundTo::Nothing);
-        let request = LockRequest { names, share, ttl, lock_args: &args.lock_args, bound_to };
+        let request = CommandRequest { names, share, ttl, lock_args: &args.lock_args, bound_to };
         // When a signal comes first, dropping the acquisition makes it leave the store's queue.
         let acquire = request.acquire(store, job.output);
         let held = match runner.meanwhile(acquire).await? {
@@ -147,7 +147,7 @@ async fn hold_until_signal(
     output: Output,
 ) -> Result<Exit, Failure> {
     let (share, ttl, lock_args) = (args.share.get(), args.job.ttl, &args.lock_args);
-    let request = LockRequest { names, share, ttl, lock_args, bound_to: BoundTo::ThisProcess };
+    let request = CommandRequest { names, share, ttl, lock_args, bound_to: BoundTo::ThisProcess };
     let acquire = request.acquire(store, output);
     let held = match unless_interrupted(signals, acquire).await {
         Waited::Ready(held) => held?,

@@ -196,7 +196,7 @@ impl Guardian {
         let step = self
             .assignment
             .as_mut()
-            .and_then(|(_, termination)| termination.clean_up(Instant::now()));
+            .and_then(|(_, termination)| termination.terminate(Instant::now()));
         step.into_iter().for_each(|step| self.act(step));
     }
 

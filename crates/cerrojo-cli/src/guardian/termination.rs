@@ -9,6 +9,8 @@
 //! | terminating | the instant for KILL | killing | KILL |
 //! | killing | each tick | killing | KILL again, for newly forked processes |
 //!
+//! With `--on-lost kill` a loss skips TERM, and with `--on-lost ignore` it sends no signal.
+//!
 //! The instants, on the boot-time clock: KILL at the latest a *margin* before the validity ends, TERM at the latest a
 //! *grace* before that. Termination is final: a renewal that succeeds after TERM was sent changes nothing, since a half-stopped
 //! command is of no use to anyone.
@@ -103,11 +105,11 @@ impl Termination {
         if self.is_under_way() || self.on_lost == OnLost::Ignore {
             return None;
         }
-        if self.on_lost == OnLost::Kill { self.kill(now) } else { self.clean_up(now) }
+        if self.on_lost == OnLost::Kill { self.kill(now) } else { self.terminate(now) }
     }
 
-    /// The command has exited and left processes behind. They must be gone before the lock is released.
-    pub(super) fn clean_up(&mut self, now: Instant) -> Option<Step> {
+    /// Asks for TERM now and KILL later. This also ends the processes that a command has left behind at its exit.
+    pub(super) fn terminate(&mut self, now: Instant) -> Option<Step> {
         if self.is_under_way() {
             return None;
         }
@@ -255,8 +257,8 @@ mod tests {
     fn what_a_command_leaves_behind_gets_the_grace_also_with_ignore() {
         for on_lost in [OnLost::Term, OnLost::Ignore] {
             let mut termination = termination(on_lost);
-            assert_eq!(termination.clean_up(at(100)), Some(Step::Terminate));
-            assert_eq!(termination.clean_up(at(101)), None);
+            assert_eq!(termination.terminate(at(100)), Some(Step::Terminate));
+            assert_eq!(termination.terminate(at(101)), None);
             assert_eq!(termination.due(), Some(at(105)));
             assert_eq!(termination.tick(at(105)), Some(Step::Kill));
         }

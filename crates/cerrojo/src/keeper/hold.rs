@@ -36,7 +36,7 @@ pub(crate) struct Hold {
     /// `None` from an approximate store.
     pub(crate) grant: Option<FencedGrant>,
     /// `None` once the hold has been ended.
-    kept: Option<Arc<LeaseRecord>>,
+    record: Option<Arc<LeaseRecord>>,
     /// Lists a hold that has no queue slot among the locker's holds. The queue lists those that have one.
     own: Option<Box<OwnHold>>,
 }
@@ -45,8 +45,8 @@ impl Drop for Hold {
     fn drop(&mut self) {
         self.signal.set_task(0);
         self.forget_if_inherited();
-        if let Some(kept) = self.kept.take() {
-            kept.on_guard_drop();
+        if let Some(record) = self.record.take() {
+            record.on_guard_drop();
         }
     }
 }
@@ -56,13 +56,13 @@ impl Hold {
     fn forget_if_inherited(&mut self) -> bool {
         let is_inherited = self.is_inherited();
         if is_inherited {
-            std::mem::forget((self.kept.take(), self.own.take()));
+            std::mem::forget((self.record.take(), self.own.take()));
         }
         is_inherited
     }
 
     fn is_inherited(&self) -> bool {
-        self.kept.as_ref().is_some_and(|kept| kept.process.is_forked())
+        self.record.as_ref().is_some_and(|record| record.process.is_forked())
     }
 
     /// The hold counts as a reader's before the store is asked, since the outcome may stay unknown.
@@ -70,13 +70,14 @@ impl Hold {
         if self.is_inherited() {
             return Err(inherited(self.signal.name()));
         }
-        let Some(kept) = self.kept.clone().filter(|_| self.signal.valid_until().is_some()) else {
+        let Some(record) = self.record.clone().filter(|_| self.signal.valid_until().is_some())
+        else {
             return Err(lost_error(self.signal.name()));
         };
         if matches!(self.signal.share(), Share::Permits(_)) {
             return Err(no_downgrade(self.signal.name()));
         }
-        kept.downgrade(&self.signal).await
+        record.downgrade(&self.signal).await
     }
 
     /// Releases the lease, or detaches it if it is marked so.
@@ -85,7 +86,7 @@ impl Hold {
         if self.forget_if_inherited() {
             return Err(inherited(self.signal.name()));
         }
-        let answer = match self.kept.take().map(|kept| kept.end()) {
+        let answer = match self.record.take().map(|record| record.end()) {
             Some(Ending::InCaller(task)) => task.await,
             Some(Ending::InKeeper(answer)) => answer.await.ok(),
             Some(Ending::Elsewhere(answer, timer)) => {
@@ -159,7 +160,7 @@ pub(super) fn start_hold(
     let first = kept.first_due();
     // There is no guard yet, so parking cannot fail.
     drop(record.park(kept, first));
-    Hold { signal, grant, kept: Some(record), own }
+    Hold { signal, grant, record: Some(record), own }
 }
 
 impl Kept {

@@ -375,7 +375,7 @@ impl LeaseRecord {
         self.published.change(|status| status.state = LeaseState::Lost);
     }
 
-    /// Called before the store is asked to release. Returns whether the lease was lost instead, and the time of that check.
+    /// Called before the store is asked to release. Returns whether the lease was still valid, and the time of that check.
     pub(super) fn publish_release(&self) -> (bool, Instant) {
         self.published.change_at(|status| status.state = LeaseState::Released)
     }

@@ -72,12 +72,12 @@ pub(super) async fn end_in_keeper(
 
 /// The first attempt, whose result the guard gets.
 async fn end_hold(record: &LeaseRecord, kept: &mut Kept, cleanup: &mut Cleanup) -> Result<()> {
-    let (is_lost, now) = record.publish_release();
-    if is_lost {
+    let (was_valid, now) = record.publish_release();
+    if !was_valid {
         record.declare_lost(&kept.lease, Cause::ValidityEnded);
     }
     record.count_hold(kept, now);
-    if is_lost {
+    if !was_valid {
         // The end of the runtime must not release such a lease.
         cleanup.disarm();
         Box::pin(abandon(record, kept, Cause::ValidityEnded)).await;
@@ -208,7 +208,7 @@ impl Drop for Cleanup {
             Some(Subject::Granted(record)) => {
                 let is_ours = record.on_keeper_exit();
                 // Signals outlive the guard, and must not say "held" while another owner gets the lock.
-                if is_ours && let (false, _) = record.publish_release() {
+                if is_ours && record.publish_release().0 {
                     let (name, owner) = (record.name().clone(), record.published.owner);
                     let step = match record.published.is_detached() {
                         true => Step::Detach(record.ttl),

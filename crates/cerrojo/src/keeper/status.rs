@@ -142,10 +142,10 @@ impl Published {
 
     /// Changes the status, for `record.rs`. False: the lease is lost, and stays so.
     pub(super) fn change(&self, change: impl FnOnce(&mut Status)) -> bool {
-        !self.change_at(change).0
+        self.change_at(change).0
     }
 
-    /// Changes the status unless the lease is lost. Returns whether it is lost, and the time of that check.
+    /// Changes the status unless the lease is lost. Returns whether it was changed, and the time of that check.
     pub(super) fn change_at(&self, change: impl FnOnce(&mut Status)) -> (bool, Instant) {
         let (mut status, now) = self.lock();
         let lost = status.state_at(now) == LeaseState::Lost;
@@ -159,7 +159,7 @@ impl Published {
         }
         drop(status);
         self.changed.notify_waiters();
-        (lost, now)
+        (!lost, now)
     }
 
     pub(crate) fn is_given_out(&self) -> bool {

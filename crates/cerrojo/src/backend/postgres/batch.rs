@@ -173,6 +173,7 @@ impl Batch {
                 (Operation::Downgrade, _) | (_, false) => sharing.add_sharing(index, call),
                 (Operation::Acquire { .. }, _) => acquire.add(index, call),
                 (Operation::Renew { .. }, _) => renew.add(index, call),
+                // The stored names are the reverse of the SPI's: `lock_give_back` checks the lease's end, and `lock_release` does not.
                 (Operation::Release { ends_us: Some(_) }, _) => give_back.add(index, call),
                 (Operation::Release { ends_us: None }, _) => release.add(index, call),
             }

@@ -78,7 +78,7 @@ impl Queue {
     }
 
     /// Waits for the next batch. Cancel safe.
-    pub(crate) async fn take(self: &Arc<Self>) -> Load {
+    pub(crate) async fn take(self: &Arc<Self>) -> TakenJobs {
         loop {
             self.unread.wait().await;
             if let Some(load) = self.take_now() {
@@ -88,7 +88,7 @@ impl Queue {
         }
     }
 
-    pub(crate) fn take_now(self: &Arc<Self>) -> Option<Load> {
+    pub(crate) fn take_now(self: &Arc<Self>) -> Option<TakenJobs> {
         let mut state = self.state.lock();
         let (kind, jobs) = state.take()?;
         let more = state.has_work();
@@ -98,7 +98,7 @@ impl Queue {
         }
         let mut names: Vec<_> = jobs.iter().filter_map(|job| job.name().cloned()).collect();
         names.dedup();
-        Some(Load { queue: Arc::clone(self), jobs, names, kind })
+        Some(TakenJobs { queue: Arc::clone(self), jobs, names, kind })
     }
 
     /// Waits until there is work, and leaves it to a connected worker. Cancel safe.
@@ -235,20 +235,20 @@ impl State {
 
 /// The work that a connection takes: one query, or a batch of requests. It reserves these names.
 #[derive(Debug)]
-pub(crate) struct Load {
+pub(crate) struct TakenJobs {
     queue: Arc<Queue>,
     pub(crate) jobs: Vec<Job>,
     names: Vec<LockName>,
     kind: Kind,
 }
 
-impl Load {
+impl TakenJobs {
     pub(crate) fn is_one_shared_name(&self) -> bool {
         self.kind == Kind::Sharing && self.names.len() == 1
     }
 }
 
-impl Drop for Load {
+impl Drop for TakenJobs {
     fn drop(&mut self) {
         let mut state = self.queue.state.lock();
         for name in &self.names {
@@ -498,7 +498,7 @@ mod tests {
     }
 
     /// How many are taken, and whether they are renewals.
-    fn size(load: Option<&Load>) -> (usize, bool) {
+    fn size(load: Option<&TakenJobs>) -> (usize, bool) {
         load.map_or((0, false), |load| (load.jobs.len(), load.kind == Kind::Renewal))
     }
 

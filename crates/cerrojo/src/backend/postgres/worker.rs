@@ -22,7 +22,7 @@ use super::{
     config::Config,
     connection::{Closing, Connection, OTHERS_LIMIT, Parameter, StoreInfo},
     error::PgError,
-    requests::{Job, Load, Query, Queue, Reply, Value},
+    requests::{Job, Query, Queue, Reply, TakenJobs, Value},
     sweep::Sweep,
 };
 use crate::{
@@ -88,14 +88,14 @@ impl Worker {
                 self.connect().await;
             }
             Some(connected) => {
-                let load = tokio::select! {
+                let taken = tokio::select! {
                     biased;
                     _ = self.store_changed.changed() => None,
-                    load = self.shared.queue.take() => Some(load),
+                    taken = self.shared.queue.take() => Some(taken),
                     _ = connected.connection.receive() => None,
                 };
                 match load {
-                    Some(load) => self.serve(load).await,
+                    Some(taken) => self.serve(taken).await,
                     None => self.connected = None,
                 }
             }
@@ -103,12 +103,12 @@ impl Worker {
     }
 
     /// Sends the jobs and answers their callers. Closes the connection if it is no longer usable.
-    async fn serve(&mut self, mut load: Load) {
+    async fn serve(&mut self, mut taken: TakenJobs) {
         let Some(connected) = &mut self.connected else { return };
         let (mut calls, mut row_wait) = (Vec::new(), Duration::ZERO);
         let in_flight = self.shared.in_flight.token();
         let (asked, mut is_usable) = (Instant::now(), true);
-        for job in std::mem::take(&mut load.jobs) {
+        for job in std::mem::take(&mut taken.jobs) {
             match job {
                 Job::Call(call, reply) => calls.push((call, reply)),
                 Job::Blocking(call, reply) => {
@@ -122,13 +122,13 @@ impl Worker {
             }
         }
         // Processes that share a name meet at its row all the time, and retries would go one by one.
-        if load.is_one_shared_name() {
+        if taken.is_one_shared_name() {
             row_wait = ROW_WAIT;
         }
         if !calls.is_empty() {
             is_usable = serve_calls(connected, calls, row_wait).await;
         }
-        drop(load);
+        drop(taken);
         if let (true, Some(sweep)) = (is_usable, &mut self.sweep) {
             is_usable = sweep.advance(&mut connected.connection, &self.shared.config).await;
         }
@@ -171,9 +171,9 @@ impl Worker {
         let error = Arc::new(error);
         while (other_has_failed || connecting.load(Ordering::SeqCst) == 0)
             && connected.load(Ordering::SeqCst) == 0
-            && let Some(mut load) = self.shared.queue.take_now()
+            && let Some(mut taken) = self.shared.queue.take_now()
         {
-            for job in std::mem::take(&mut load.jobs) {
+            for job in std::mem::take(&mut taken.jobs) {
                 job.fail(PgError::Shared(Arc::clone(&error)));
             }
         }
