@@ -11,6 +11,7 @@ use std::{
 };
 
 use futures_util::future::{Either, OptionFuture, select};
+use sync_wrapper::SyncFuture;
 use tracing::Instrument;
 
 use super::{
@@ -370,13 +371,13 @@ impl Core {
         self.call("activity", self.shared.backend.set_activity(name, owner, activity)).await
     }
 
-    /// One call to the store, with a time limit.
-    pub(super) async fn call<T>(
+    /// One call to the store, with a time limit. Users may need the future to be `Sync`, which the backend's boxed one is not.
+    pub(super) fn call<T>(
         &self,
         what: &str,
         call: impl Future<Output = Result<T>>,
-    ) -> Result<T> {
-        self.first_runtime.explain(limited(what, call).await).await
+    ) -> impl Future<Output = Result<T>> {
+        SyncFuture::new(async move { self.first_runtime.explain(limited(what, call).await).await })
     }
 
     pub(super) fn count_pending(&self) -> Result<PendingAcquisition<'_>> {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::TryFutureExt;
+use sync_wrapper::SyncFuture;
 
 use super::{
     acquiring::{Arguments, Core},
@@ -379,13 +380,16 @@ impl<B: Backend> Locker<B> {
         let (shared, name) = (&self.core.shared, request.name().clone());
         let (_pending, timer) = (self.core.count_pending()?, shared.meters.acquisition(&name));
         request = request.delegated();
-        match delegation::obtain_for(shared, &mut request, origin).await {
-            Err(error) if request.is_cancelled() => Err(error),
-            lease => {
-                let lease = self.core.first_runtime.explain(timer.answered(lease)).await?;
-                Ok(Delegated::new(shared, &name, lease))
+        let answer = async {
+            match delegation::obtain_for(shared, &mut request, origin).await {
+                Err(error) if request.is_cancelled() => Err(error),
+                lease => {
+                    let lease = self.core.first_runtime.explain(timer.answered(lease)).await?;
+                    Ok(Delegated::new(shared, &name, lease))
+                }
             }
-        }
+        };
+        SyncFuture::new(answer).await
     }
 
     /// Finds the lease that another process holds, and renews it with this TTL. Unlike [`Locker::resume`] it never binds the
@@ -401,8 +405,11 @@ impl<B: Backend> Locker<B> {
     pub async fn resume_for(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Delegated> {
         let (shared, request) =
             (&self.core.shared, Request::new(name.clone(), ttl).with_owner(owner));
-        let lease = delegation::resume_for(shared, &request).await;
-        Ok(Delegated::new(shared, name, self.core.first_runtime.explain(lease).await?))
+        let answer = async {
+            let lease = delegation::resume_for(shared, &request).await;
+            Ok(Delegated::new(shared, name, self.core.first_runtime.explain(lease).await?))
+        };
+        SyncFuture::new(answer).await
     }
 
     /// Takes no more acquisitions, ends the waiting ones, and waits until everything that was held is released.
@@ -427,7 +434,7 @@ impl<B: Backend> Locker<B> {
             Error::new(ErrorKind::Indeterminate, message).with_source(elapsed)
         })?;
         // No lock depends on this: a session that is not ended in time expires.
-        let _ = clock::until(deadline.instant(), self.backend().close()).await;
+        let _ = clock::until(deadline.instant(), SyncFuture::new(self.backend().close())).await;
         Ok(())
     }
 

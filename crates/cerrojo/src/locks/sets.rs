@@ -223,9 +223,10 @@ pub(super) async fn grant_any(core: &Core, names: &NameList, arguments: Argument
 async fn first_free(core: &Core, names: &NameList, arguments: &Arguments) -> Result<Hold> {
     let mut refusal = None;
     for name in names.iter() {
-        match core
-            .acquire(Ok(name.clone()), Arguments { wait: Wait::No, ..arguments.clone() })
-            .await
+        match Box::pin(
+            core.acquire(Ok(name.clone()), Arguments { wait: Wait::No, ..arguments.clone() }),
+        )
+        .await
         {
             Err(error) if is_refusal(&error) => refusal = Some(to_report(refusal, error)),
             answer => return answer,
@@ -263,7 +264,7 @@ async fn ask_for(
 ) -> Result<Hold> {
     let arguments = Arguments { ended: Some(Arc::clone(ended)), ..arguments };
     loop {
-        match core.acquire(Ok(name.clone()), arguments.clone()).await {
+        match Box::pin(core.acquire(Ok(name.clone()), arguments.clone())).await {
             Err(error) if error.other_total().is_some() && !arguments.wait.is_over() => {
                 arguments.wait.bound(clock::within(OTHER_USE_PAUSE, ended.wait())).await;
             }

@@ -107,3 +107,23 @@ async fn a_guard_of_any_store_says_its_promise() -> Result<()> {
     assert!(locks.into_fenced()?.acquire("any").wait(MINUTE / 2).await?.token() > token);
     Ok(())
 }
+
+/// A backend is called through boxed futures, which are not `Sync`. Released programs may need these calls to be.
+#[tokio::test]
+async fn the_calls_of_a_typed_locker_are_send_and_sync() -> Result<()> {
+    fn sync<F: Future + Send + Sync>(call: F) -> F {
+        call
+    }
+    let (locks, name, ttl) =
+        (Locker::new(Memory::new()), "job".parse::<cerrojo::LockName>()?, Ttl::default());
+    let request = cerrojo::spi::Request::new(name.clone(), ttl);
+    let owner = sync(locks.acquire_for(request, cerrojo::OwnerOrigin::New)).await?.owner();
+    sync(locks.resume_for(&name, owner, ttl)).await?;
+    sync(locks.renew(&name, owner, ttl)).await?;
+    sync(sync(locks.resume(&name, owner, ttl)).await?.detach()).await?;
+    sync(locks.downgrade(&name, owner)).await?;
+    assert_eq!(sync(locks.holders("job")).await?.len(), 1);
+    sync(locks.release(&name, owner)).await?;
+    assert_eq!(sync(locks.holder(&name)).await?, None);
+    sync(locks.close(cerrojo::Deadline::after(MINUTE))).await
+}
