@@ -132,7 +132,7 @@ impl OuterHolds {
                 Admission::Enter => outer_holds.beside.extend(outer.pop()),
                 Admission::OtherTotal(_) if lock_args.wait.is_none() => {}
                 Admission::Wait | Admission::OtherTotal(_) => {
-                    outer_holds.blocking.extend(outer.pop())
+                    outer_holds.blocking.extend(outer.pop());
                 }
             }
         }

@@ -346,7 +346,6 @@ impl<'a> Runner<'a> {
     pub(crate) async fn close(
         &self,
         store: &AnyLocker,
-
         outcome: &Result<Exit, Failure>,
         output: Output,
     ) {

@@ -362,3 +362,18 @@ fn what_people_and_programs_read_of_fences() {
     check(&world, "fence_no_state", &["fence", "admit", "FILE", "5"]);
     check(&world, "fence_no_folder", &["fence", "admit", "no-folder/STATE", "5"]);
 }
+
+/// The new file may have another owner than the old one, and must not run with that owner's rights.
+#[cfg(feature = "object-store")]
+#[test]
+fn an_object_in_a_folder_loses_its_setuid_bit_when_a_user_replaces_it() {
+    let script = r#"
+        [ "$(id -u)" != 0 ] || as_user="setpriv --bounding-set=-fsetid"
+        write() { echo data | $as_user "$0" fence write "file://$1" --token 1 --store-id "$2" >&2; }
+        write "$@"; chmod 4755 "$1"; write "$@"; stat -c %a "$1""#;
+    let world = World::new();
+    let mut command = world.prepare(Command::new("sh"));
+    command.args(["-ec", script, crate::world::CERROJO]).arg(world.path("object")).arg(STORE);
+    let run = Running::start(command).finish();
+    assert_eq!(run.stdout, "755\n", "{run:?}");
+}

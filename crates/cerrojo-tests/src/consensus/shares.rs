@@ -81,7 +81,7 @@ pub async fn shares_survive_moves_and_a_downgrade_by_another_process<S: Store>(
     site.until_queued(0).await
 }
 
-/// A format 1 client writes its own fields back, and drops all others.
+/// A 0.1.0 (9c80fe4) client writes its own fields back, and drops all others.
 pub async fn shares_stay_when_the_first_release_breaks_the_earliest<S: Store>(
     site: Site<S>,
 ) -> Outcome {

@@ -139,10 +139,20 @@ pub(crate) fn play_giving_up(url: &str, more: &[&str]) -> Result<()> {
             drop(other_runtime.block_on(guard.detach()));
         }
         "one step" => {
-            take_steps(url, 1, &runtime, (resume, || async { locks.holder(&case.parse()?).await }))?
+            take_steps(
+                url,
+                1,
+                &runtime,
+                (resume, || async { locks.holder(&case.parse()?).await }),
+            )?;
         }
         "two steps" => {
-            take_steps(url, 2, &runtime, (resume, || async { locks.holder(&case.parse()?).await }))?
+            take_steps(
+                url,
+                2,
+                &runtime,
+                (resume, || async { locks.holder(&case.parse()?).await }),
+            )?;
         }
         // The keeper drops the store's call at its time limit.
         _ => {

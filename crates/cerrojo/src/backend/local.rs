@@ -12,7 +12,7 @@
 //! * Each renewal raises the end of a lease. A release or break names the end that it has read, so a late one does
 //!   nothing.
 //! * A lease is passed on before its end only with proof that its processes have gone.
-//! * Readers and permits have a lease each. One ordinary lease stands for all of them, so format 1 programs stay out.
+//! * Readers and permits have a lease each. One ordinary lease stands for all of them, so 0.1.0 (9c80fe4) programs stay out.
 //! * The queues are in the store, so a lost wake-up costs [`TICK`] at most.
 
 mod backend;

@@ -281,7 +281,7 @@ pub(crate) async fn a_dead_waiter_does_not_come_back_with_a_restart_or_a_promoti
     }
     let is_free = async |name| {
         let locks = pair.locks().await?;
-        until("an answer", async || Ok(locks.holder(&name.parse()?).await.is_ok())).await?;
+        until("an answer", async || Ok(locks.holder(&str::parse(name)?).await.is_ok())).await?;
         Outcome::Ok(locks.try_acquire(name).await?.release().await?)
     };
     pair.primary.server.restart()?;

@@ -4,7 +4,7 @@
 //! A share follows the lease, as in `7f-shared`.
 //! etcd's own client uses `PREFIX NAME / LEASE`. Both read all keys that begin with `PREFIX NAME /`.
 //!
-//! The share is in the key, because a format 1 client drops unknown fields of the value when it breaks a lock. A
+//! The share is in the key, because a 0.1.0 (9c80fe4) client drops unknown fields of the value when it breaks a lock. A
 //! downgrade is marked in the value, because a new key would have a new position. If that mark is dropped, the entry is
 //! exclusive again, which admits nobody.
 

@@ -346,7 +346,7 @@ impl CachedStatement {
     }
 }
 
-/// The schema version. It stays 1, because format 1 clients refuse any other. A client finds newer functions in the catalog.
+/// The schema version. It stays 1, because 0.1.0 (9c80fe4) clients refuse any other. A client finds newer functions in the catalog.
 pub(crate) const VERSION: i32 = 1;
 
 /// The result of the handshake.

@@ -94,7 +94,7 @@ impl Worker {
                     taken = self.shared.queue.take() => Some(taken),
                     _ = connected.connection.receive() => None,
                 };
-                match load {
+                match taken {
                     Some(taken) => self.serve(taken).await,
                     None => self.connected = None,
                 }

@@ -20,7 +20,7 @@ pub(super) fn prefix(owner: OwnerId, session: SessionNumber) -> String {
 }
 
 /// A new entry's name before its sequence number. The share is in the name, so that one list of the queue decides a
-/// grant. It stands behind the first `-lock-`, where a format 1 client stops reading, and before the last, where
+/// grant. It stands behind the first `-lock-`, where a 0.1.0 (9c80fe4) client stops reading, and before the last, where
 /// Curator and kazoo begin.
 pub(super) fn new_name(prefix: &str, share: Share) -> String {
     match encode_share(share).strip_prefix('-') {

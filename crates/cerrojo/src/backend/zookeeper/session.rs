@@ -261,7 +261,7 @@ impl ZooKeeperSession {
                 Hold::Changed => continue,
             };
             let Some((note, number)) = unbroken(&content)? else { return Ok(None) };
-            // The entries of a format 1 client have no `ttl_ms`.
+            // The entries of a 0.1.0 (9c80fe4) client have no `ttl_ms`.
             let ttl = note.ttl_ms.and_then(|ttl| Ttl::millis(ttl).ok()).unwrap_or(self.ttl);
             let mut entry = Entry::new(&lock, &node, number, share_of(&node, &content.0));
             entry.outlook = Outlook::holding();

@@ -1,7 +1,7 @@
 //! The open tables, and the transaction and the time of one batch.
 //!
 //! No user of the store runs while the machine is suspended. So the first batch after a suspend adds its length to all leases,
-//! and holders add it to their validity. Storing `CLOCK_MONOTONIC` instead would be incompatible with format 1.
+//! and holders add it to their validity. Storing `CLOCK_MONOTONIC` instead would be incompatible with 0.1.0 (9c80fe4).
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use crate::{
 const LOG_LONG_BYTES: u64 = 256 * 1_024;
 /// "CERR": marks the file as ours.
 pub(super) const APPLICATION_ID: i64 = 0x4345_5252;
-/// The schema version. It stays 1, because a higher number would lock format 1 programs out during an update.
+/// The schema version. It stays 1, because a higher number would lock 0.1.0 (9c80fe4) programs out during an update.
 const SCHEMA: i64 = 1;
 /// Later additions to the schema: the name, the query that finds it, and the statement that creates it.
 const ADDED: [(&str, &str, &str); 4] = [
