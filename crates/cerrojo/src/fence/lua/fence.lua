@@ -1,4 +1,5 @@
--- Fences for keys in Redis. Put this text before a script: the script then runs only if the fence of each of its keys admits the token.
+-- Fences for keys in Redis. Put this text before a script: the script then runs only if the fence of each of its keys admits the
+-- token.
 --
 -- KEYS  the script's keys, and then their fences in the same order
 -- ARGV  the script's arguments, and then the token, the store id, and `write` or `read`
@@ -67,7 +68,7 @@ do
     end
   end
 
-  -- Before the script, because Redis keeps the writes of a script that fails.
+  -- Raise the fences before the script runs, because Redis keeps the writes of a script that fails.
   if raised then
     for fence, state in pairs(raised) do
       redis.call('SET', fence, state)

@@ -1,5 +1,5 @@
--- Lets the fence KEYS[1] count from the first token again. With a store ARGV[1], it adopts that store, unless it counts its tokens
--- already, and keeps its lock's name. Without one, it keeps its store and forgets the name.
+-- Resets the tokens of the fence KEYS[1]. With a store id in ARGV[1], the fence adopts that store and keeps its lock name;
+-- nothing changes if it already has that store. Without ARGV[1], it keeps its store and forgets the lock name.
 local state = redis.pcall('GET', KEYS[1])
 if type(state) == 'table' and not string.find(state.err, 'WRONGTYPE', 1, true) then
   return state

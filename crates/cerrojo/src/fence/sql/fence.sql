@@ -1,5 +1,6 @@
--- Fences for what is kept in this database, one row for each resource. Apply it in one transaction (psql -1 -f fence.sql), as the role that is to
--- own it, as often as you like; grant.sql opens it to a role. "cerrojo" and "fence" stand for a schema and a table of your choice.
+-- Fences for what is kept in this database, one row for each resource. Apply it in one transaction (psql -1 -f fence.sql), as the
+-- role that is to own it, as often as you like; grant.sql opens it to a role. "cerrojo" and "fence" stand for a schema and a
+-- table of your choice.
 --
 -- Then, in every transaction that reads or writes the resource, before anything else that it does:
 --
@@ -8,8 +9,8 @@
 --     ...
 --     COMMIT;
 --
--- The holder of a shared lock calls "cerrojo"."fence_admit_read" instead. "cerrojo"."fence_admit_named" and "cerrojo"."fence_admit_read_named" also
--- take the lock's name.
+-- The holder of a shared lock calls "cerrojo"."fence_admit_read" instead. "cerrojo"."fence_admit_named" and
+-- "cerrojo"."fence_admit_read_named" also take the lock's name.
 
 SELECT pg_advisory_xact_lock(hashtextextended('"cerrojo"', 0));
 
@@ -20,7 +21,7 @@ BEGIN
     IF to_regnamespace('"cerrojo"') IS NULL THEN
         CREATE SCHEMA "cerrojo";
     END IF;
-    -- IF NOT EXISTS would take anything of that name for ours. Each of ours is known by one of its columns.
+    -- IF NOT EXISTS would accept an unrelated object with the same name. Recognize each of our objects by one of its columns.
     SELECT r.oid::regclass::text INTO taken
     FROM (VALUES ('"cerrojo"."fence"', 'highest'), ('"cerrojo"."fence_id_key"', 'id'), ('"cerrojo"."fence_read_mark"', 'xact')) AS ours (name, known_by)
     JOIN pg_catalog.pg_class r ON r.oid = to_regclass(ours.name)
@@ -35,14 +36,14 @@ $$;
 -- A resource without a row has admitted no token yet: removing a row resets its fence.
 CREATE TABLE IF NOT EXISTS "cerrojo"."fence" (
     resource text COLLATE "C" PRIMARY KEY CHECK (octet_length(resource) BETWEEN 1 AND 1024),
-    -- Whose tokens are counted: tokens of two stores say nothing about each other.
+    -- The store that issues the tokens. Tokens of different stores cannot be compared.
     store    uuid NOT NULL,
     -- The greatest token that was admitted as a writer's; 0: none of this store yet.
     highest  bigint NOT NULL CHECK (highest >= 0)
 ) WITH (fillfactor = 50);
 
--- Refuses a writer if a newer reader was admitted, and otherwise forgets the readers: the writer's token now covers theirs. It is a trigger, so that
--- it also holds after a program of the first release has put its own functions back.
+-- Refuses a writer if a newer reader was admitted, and otherwise forgets the readers: the writer's token now covers theirs. It is
+-- a trigger, so that it also holds after a program of the first release has put its own functions back.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_check_readers"() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -55,7 +56,7 @@ BEGIN
         RAISE EXCEPTION 'stale: token % was presented, % has been admitted already', NEW.highest, newest
             USING ERRCODE = 'CR002', DETAIL = newest::text;
     END IF;
-    -- A snapshot may be older than a mark. The foreign key sees every mark, and fails with 40001 when it has to move one that the snapshot lacks.
+    -- The snapshot may miss a newer read mark. Changing the id cascades to every mark, and fails with 40001 on an invisible one.
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         NEW.id := gen_random_uuid();
     END IF;
@@ -63,7 +64,7 @@ BEGIN
 END
 $$;
 
--- What readers need, added only once: these statements lock the whole table.
+-- Add the objects for readers only if they are missing, because these statements lock the whole table.
 DO $$
 BEGIN
     IF to_regclass('"cerrojo"."fence_id_key"') IS NULL THEN
@@ -72,7 +73,8 @@ BEGIN
         IF to_regclass('"cerrojo"."fence_read_mark"') IS NOT NULL THEN
             DROP TABLE "cerrojo"."fence_read_mark";
         END IF;
-        -- The readers since the last writer. Each transaction adds a row of its own, since on a common row they would wait for each other.
+        -- The readers since the last writer. Each transaction adds a row of its own, since on a common row they would wait for
+        -- each other.
         CREATE TABLE "cerrojo"."fence_read_mark" (
             fence_id uuid NOT NULL REFERENCES "cerrojo"."fence" (id) ON UPDATE CASCADE ON DELETE CASCADE,
             token    bigint NOT NULL,
@@ -84,7 +86,7 @@ BEGIN
 END
 $$;
 
--- Added only once too.
+-- Add these columns only if they are missing, because ALTER TABLE locks the whole table.
 DO $$
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid = '"cerrojo"."fence"'::regclass AND a.attname = 'lock_name') THEN
@@ -120,9 +122,9 @@ $$;
 --   0A000  it is called inside of a savepoint: to roll back to that would lower the fence again, and the transaction would go on
 -- or as any UPDATE does, in REPEATABLE READ and SERIALIZABLE also with 40001: roll back and begin anew.
 --
--- The row is written, also for a token that is known, and so is locked until the transaction ends. A newer holder waits for an older one that was
--- admitted and is at work, and its snapshot, at any isolation level, is one that has all that the older one did: a lock that wrote nothing would
--- leave a snapshot from before good.
+-- The row is updated even if the token is unchanged, so it stays locked until the transaction ends. A newer holder waits for an
+-- older holder's open transaction. Once admitted, it sees all of that work, at any isolation level. A row lock without an update
+-- would let it go on with an older snapshot.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_admit_named"(of_store uuid, of_resource text, with_token bigint, of_lock text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -157,10 +159,11 @@ BEGIN
 END
 $$;
 
--- Admits a token for a transaction that only reads, unless a greater token has written. Once it has committed, no smaller token writes. Fails as the
--- function above does, and binds no fence.
+-- Admits a token for a transaction that only reads, unless a greater token has written. Once it has committed, no smaller token
+-- writes. Fails as the function above does, and binds no fence.
 --
--- The fence's row is locked FOR SHARE: readers pass together, writers wait, and a snapshot from before the last writer fails with 40001.
+-- The fence's row is locked FOR SHARE: readers pass together, writers wait, and a snapshot from before the last writer fails with
+-- 40001.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_admit_read_named"(of_store uuid, of_resource text, with_token bigint, of_lock text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -193,8 +196,8 @@ BEGIN
         RAISE EXCEPTION 'a fence that is passed inside of a savepoint would be lowered with it: let it be the first statement of the transaction'
             USING ERRCODE = 'feature_not_supported';
     END IF;
-    -- Our mark covers the smaller ones. They are removed by one reader at a time, so that none waits, and seldom: SERIALIZABLE transactions that all
-    -- read the marks would abort each other.
+    -- Our mark covers the smaller ones. They are removed by one reader at a time, so that none waits, and seldom: SERIALIZABLE
+    -- transactions that all read the marks would abort each other.
     IF random() < 1.0 / 16 AND pg_try_advisory_xact_lock(hashtextextended(known.id::text, 0)) THEN
         BEGIN
             DELETE FROM "cerrojo"."fence_read_mark" m WHERE m.fence_id = known.id AND m.token <= with_token AND m.xact <> txid_current();
@@ -206,7 +209,7 @@ BEGIN
 END
 $$;
 
--- The two without a lock's name. A further argument would make their names ambiguous in the SQL of earlier releases.
+-- Variants without a lock name. Overloading them would make the function names ambiguous in the SQL of earlier releases.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_admit"(of_store uuid, of_resource text, with_token bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -223,8 +226,8 @@ BEGIN
 END
 $$;
 
--- From now on the fence counts tokens of this store, from the first. No holder of the old store's tokens may be at work any more. To adopt
--- the store that it knows changes nothing.
+-- Switches the fence to another store and resets its highest token. Stop all holders of the old store's tokens first. Adopting
+-- the current store changes nothing.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_adopt"(of_store uuid, of_resource text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -232,8 +235,8 @@ AS $$
     ON CONFLICT (resource) DO UPDATE SET store = excluded.store, highest = 0 WHERE f.store <> excluded.store
 $$;
 
--- The fence forgets its greatest token, its readers and its lock's name, and keeps its store. No holder may be at work any more. Returns whether
--- there is such a fence.
+-- The fence forgets its greatest token, its readers and its lock's name, and keeps its store. No holder may be at work any more.
+-- Returns whether there is such a fence.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_lower"(of_resource text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -244,9 +247,11 @@ BEGIN
 END
 $$;
 
--- Gives a further table and these functions to the owner of "fence_admit", which every release has, and closes the functions to the public.
+-- Gives a further table and these functions to the owner of "fence_admit", which every release has, and closes the functions to
+-- the public.
 --
--- An administrator may apply an upgrade. A replaced function then keeps its owner, and could not use a new one that belongs to the administrator.
+-- An administrator may apply an upgrade. A replaced function then keeps its owner, and could not use a new one that belongs to
+-- the administrator.
 CREATE OR REPLACE PROCEDURE "cerrojo"."fence_reserve"(further_table regclass, VARIADIC functions regproc[])
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

@@ -1,17 +1,19 @@
 
--- Triggers that let nobody write to a table without a token. They need the objects of fence.sql. A program presents its grant in settings:
+-- Triggers that let nobody write to a table without a token. They need the objects of fence.sql. A program presents its grant in
+-- settings:
 --
 --     SET LOCAL cerrojo.token = 34;
 --     SET LOCAL cerrojo.store_id = '0a1b...';  -- Tokens without one count as one unnamed store.
 --     SET LOCAL cerrojo.share = 'shared';      -- Only for a reader, who may then not write.
 --     SET LOCAL cerrojo.lock = 'account/7';    -- The first write with a lock's name binds the fence to it.
 
--- The grant in the settings. Fails with SQLSTATE CR007 if there is none, with 22023 if it is malformed, and with CR008 if a reader is to write.
+-- The grant in the settings. Fails with SQLSTATE CR007 if there is none, with 22023 if it is malformed, and with CR008 if a
+-- reader is to write.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_presented"(of_resource text, is_write boolean, OUT store uuid, OUT token bigint, OUT is_reader boolean)
 LANGUAGE plpgsql
 AS $$
 DECLARE
-    -- A setting that has ended is empty, not NULL.
+    -- After the transaction of a SET LOCAL ends, the setting is empty, not NULL.
     around constant text := E' \t\r\n"''';
     token_text text := nullif(btrim(current_setting('cerrojo.token', true), around), '');
     store_text text := nullif(btrim(current_setting('cerrojo.store_id', true), around), '');
@@ -45,8 +47,8 @@ $$;
 
 -- As "fence_admit_named", but also inside of a savepoint: a rollback to it undoes the write together with the rise of the fence.
 --
--- A statement takes its snapshot before its triggers run. If an older holder has committed since, the statement would miss that write, so it fails
--- with 40001. The last two arguments are the fence's row in that snapshot.
+-- A statement takes its snapshot before its triggers run. If an older holder has committed since, the statement would miss that
+-- write, so it fails with 40001. The last two arguments are the fence's row in that snapshot.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_pass"(of_store uuid, of_resource text, with_token bigint, seen_highest bigint, seen_xmin xid) RETURNS void
 LANGUAGE plpgsql
 AS $$
@@ -56,7 +58,8 @@ DECLARE
     of_lock text := "cerrojo"."fence_presented_lock"();
     known "cerrojo"."fence";
 BEGIN
-    -- Such a row is locked already. A further version for each row of a large statement would take quadratic time.
+    -- Skip a fence that this transaction has already passed, and so locked. Updating it for each row of a large statement would
+    -- take quadratic time.
     IF passer IS NULL THEN
         passer := set_config('cerrojo.fence_passer', gen_random_uuid()::text, true);
     ELSE
@@ -86,7 +89,7 @@ BEGIN
         RAISE EXCEPTION 'the fence of % counts tokens of store %, and this transaction names no store', of_resource, known.store
             USING ERRCODE = 'CR005', DETAIL = known.store::text, HINT = 'Set cerrojo.store_id beside cerrojo.token.';
     END IF;
-    -- The row is locked, so this fails too, and says why.
+    -- The token was refused. The row is locked, so this call refuses it too, and raises the specific error.
     PERFORM "cerrojo"."fence_admit_named"(of_store, of_resource, with_token, of_lock);
 END
 $$;
@@ -102,7 +105,8 @@ AS $$
     SELECT member FROM family GROUP BY member ORDER BY max(depth)
 $$;
 
--- Whether each value of the column can have a fence. Equal values of other types can have different texts, and so different fences.
+-- Whether each value of the column can have a fence. Equal values of other types can have different texts, and so different
+-- fences.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_fits"(of_table regclass, column_name text) RETURNS boolean
 LANGUAGE plpgsql STABLE
 AS $$
@@ -115,8 +119,8 @@ BEGIN
 END
 $$;
 
--- Which column has this name, and of which kind its type is. The statement trigger keeps this as its comment. It begins with the table's oid, so that it
--- does not count after a restore, which numbers columns anew.
+-- Describes a column by its number and type category. The text is stored as the comment of the statement trigger. It starts with
+-- the table's OID, so it is ignored after a restore, which renumbers columns.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_column"(of_table regclass, column_name text) RETURNS text
 LANGUAGE plpgsql STABLE
 AS $$
@@ -126,7 +130,7 @@ BEGIN
 END
 $$;
 
--- Fails with SQLSTATE CR010 if the column is another one than at the set-up. Its values may then have other fences.
+-- Fails with SQLSTATE CR010 if the column was replaced or changed its type category. Its values could then map to other fences.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_check_column"(of_table regclass, column_name text) RETURNS void
 LANGUAGE plpgsql STABLE
 AS $$
@@ -182,7 +186,8 @@ $$;
 
 -- Its arguments: the resource, and the column whose values have a fence each, or ''.
 --
--- STABLE, so that it reads the fence in the statement's snapshot. A plan that was made for a small fence table must not scan a large one.
+-- STABLE, so that it reads the fence in the statement's snapshot. Sequential scans are off, because a plan cached for a small
+-- fence table would be slow once the table grows.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_trigger"() RETURNS trigger
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
@@ -243,8 +248,8 @@ BEGIN
 END
 $$;
 
--- Admits the token of the settings at the fence of a table, or of one value of its column. A trigger sees no reads, so call this before
--- the first read under a grant, and commit. Fails as the trigger does.
+-- Admits the token of the settings at the fence of a table, or of one value of its column. A trigger sees no reads, so call this
+-- before the first read under a grant, and commit. Fails as the trigger does.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_check"(of_table regclass, of_value text DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -260,7 +265,7 @@ BEGIN
         RAISE EXCEPTION '% has a fence for each value of a column: give that value too', of_table USING ERRCODE = '22023';
     ELSIF arguments[2] <> '' THEN
         PERFORM "cerrojo"."fence_check_whole"(of_table, resource, arguments[2], true);
-        -- Through the column's type, so that 07 is 7.
+        -- Cast to the type of the column, so that 07 and 7 use the same fence.
         EXECUTE format('SELECT concat($1, $2::%s)', (SELECT a.atttypid::regtype FROM pg_attribute a WHERE a.attrelid = of_table AND a.attname = arguments[2]))
         INTO resource USING resource || '/', of_value;
     END IF;
@@ -327,8 +332,8 @@ BEGIN
             EXECUTE format('CREATE TRIGGER cerrojo_fence_row AFTER INSERT OR UPDATE OR DELETE ON %s FOR EACH ROW %s',
                 member.oid::regclass, action);
         ELSIF member.relkind <> 'p' THEN
-            -- It does nothing until the table becomes a partition of another one. The parent is a number here, since its name would keep it from
-            -- being dropped. A restore changes that number, and then each row is checked twice.
+            -- This trigger fires only once the table becomes a partition of another table. The parent is given by OID, because
+            -- its name would create a dependency that blocks DROP. A restore changes the OID, and each row is then checked twice.
             EXECUTE format('CREATE TRIGGER cerrojo_fence_attached AFTER INSERT OR UPDATE OR DELETE ON %1$s FOR EACH ROW'
                 ' WHEN (pg_partition_root(%1$L::regclass)::oid <> %2$L::oid) %3$s', member.oid::regclass, of_table::oid, action);
         END IF;

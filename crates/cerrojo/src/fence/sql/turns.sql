@@ -1,5 +1,6 @@
 
--- The turns of the HTTP fence. They need the objects of fence.sql. A resource has a row while a request for it is unanswered.
+-- The HTTP fence lets one request at a time use a resource: that request has the turn. A resource has a row here until the
+-- request is answered. Apply fence.sql first.
 DO $$
 BEGIN
     IF to_regclass('"cerrojo"."fence_turn"') IS NOT NULL AND NOT EXISTS (
@@ -13,7 +14,7 @@ $$;
 CREATE TABLE IF NOT EXISTS "cerrojo"."fence_turn" (
     resource text COLLATE "C" PRIMARY KEY,
     turn     text NOT NULL,
-    -- For people only.
+    -- For diagnosis only.
     since    timestamptz NOT NULL DEFAULT now()
 );
 

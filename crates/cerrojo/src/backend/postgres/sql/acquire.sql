@@ -1,4 +1,5 @@
--- Acquires a batch of names, each for its owner. An owner that already holds its name gets a renewal, with the same token.
+-- Acquires a batch of names, each for its owner. An owner that already holds its name gets a renewal, with the same token. The
+-- shared steps are in steps.sql. life.sql explains lock_life, which detects a restart, a promotion or a restore.
 --
 -- One UPDATE grants each name whose row is free and has no waiters. It takes the token (lock_next_token) under the row's lock,
 -- and lock_end(true) makes the commit wait for the disk. All other names, including those without a row yet, go to lock_ask
@@ -85,7 +86,7 @@ BEGIN
     LOOP
         answer := "cerrojo"."lock_ask"(
             ask.name, ask.owner, ask.ttl_ms, ask.identity, ask.channel, ask.asked, making_ms);
-        -- Once for all that are being made: the other names of the batch are not delayed.
+        -- After one busy name, wait only 1 ms for rows that others are inserting, so the rest of the batch is not delayed.
         IF answer.outcome = 'busy' THEN
             making_ms := '1';
         END IF;
@@ -112,7 +113,8 @@ DECLARE
     ignored text;
     own "cerrojo"."lock_share";
     is_new boolean;
-    -- Judged once for each lock that is taken: what ends between two looks at the clock must not be granted under the weaker lock.
+    -- Computed once for each row lock taken. Otherwise a lease could expire between two clock readings, and the name would be
+    -- granted under FOR NO KEY UPDATE, which does not conflict with guarded transactions.
     is_free boolean;
 BEGIN
     busy.outcome := 'busy';
@@ -120,7 +122,7 @@ BEGIN
     SELECT l.* INTO held FROM "cerrojo"."lock" l WHERE l.name = of_name;
     is_new := NOT FOUND;
     IF is_new THEN
-        -- Free at first, and granted below: a token taken here would have been taken before the row was locked.
+        -- Insert the row as free and grant it below, because the token must be taken after the row is locked.
         ignored := set_config('lock_timeout', making_ms, true);
         BEGIN
             INSERT INTO "cerrojo"."lock" (name) VALUES (of_name) ON CONFLICT DO NOTHING;
@@ -153,7 +155,7 @@ BEGIN
             RETURN busy;
         END IF;
         is_free := held.owner IS NULL OR held.expires_at <= clock_timestamp();
-        -- Newcomers do not overtake: what is free is the first waiter's.
+        -- A new request does not overtake the queue: a free lock goes to the first waiter.
         IF is_free AND held.waiting AND ("cerrojo"."lock_first"(of_name)).owner <> by_owner THEN
             PERFORM "cerrojo"."lock_hand_over"(of_name);
             RETURN busy;
@@ -167,7 +169,7 @@ BEGIN
             RETURNING l.token, "cerrojo"."lock_micros"(l.expires_at) INTO granted.token, granted.held;
             RETURN granted;
         END IF;
-        -- The clock was set back: nobody waits until it is there again.
+        -- The clock was set back. Cut the lease to its TTL, so that waiters need not wait for the clock to catch up.
         IF held.expires_at > clock_timestamp() + held.ttl_ms * interval '1 ms' THEN
             held.expires_at := clock_timestamp() + held.ttl_ms * interval '1 ms';
             UPDATE "cerrojo"."lock" l SET expires_at = held.expires_at WHERE l.name = of_name;

@@ -1,9 +1,9 @@
 -- Breaks the lease of a name, and reports its holder. A free name gives no row. With `at_once` the next waiter gets the lock now.
 -- Otherwise the lease only refuses renewals.
 --
--- `with_token`, `ends`: the lease that is meant, as an answer has told it. Another one, or one that has been renewed since then, stays: the answer is
--- `renewed`, and tells how it stands. So a client that knows nothing yet looks by 0 and 0. NULL: whatever is there, also all shares.
--- Otherwise a group only tells its earliest holder: lock_revoke breaks shares.
+-- `with_token` and `ends` identify the lease, as an earlier answer reported it. If the lease differs or was renewed since, it is
+-- kept, and the answer is `renewed` with its current state. So a client can pass 0 and 0 to read the lease. NULL breaks any
+-- lease, including all shares. Without NULL, a group only reports its earliest holder: use lock_revoke to break single shares.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_take_away"(of_name text, at_once boolean, with_token bigint, ends bigint)
 RETURNS SETOF "cerrojo"."lock_answer"
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -59,8 +59,9 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_break"(of_name text, at_once boolean)
 LANGUAGE sql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT a.* FROM "cerrojo"."lock_take_away"(of_name, at_once, NULL, NULL) a $$;
 
--- Breaks the leases with these tokens and ends, as lock_leases has told them, and answers the tokens of those that it has broken. One that has been renewed
--- since then stays, and with `at_once` so does one with a guarded transaction. It waits for the name's row for 50 ms, and then fails.
+-- Breaks the leases with these tokens and expiry times, as lock_leases reported them. Returns the tokens of the broken leases. It
+-- skips a lease that was renewed since and, with `at_once`, a lease with an open guarded transaction. It fails after waiting 50
+-- ms for the name's row.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_revoke"(of_name text, at_once boolean, tokens bigint[], ends bigint[], OUT broken bigint[])
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off
 AS $$

@@ -1,5 +1,5 @@
--- Says that the schema is there, and closes it to all but its owner. grant.sql opens it to a role. A store that was brought here from
--- another cluster becomes another store: its tokens begin anew.
+-- The last step of the installation: records the schema version and restricts the functions to their owner. grant.sql gives a
+-- role access. A store that was moved from another cluster gets a new store id, and its tokens start again.
 
 DO $$
 DECLARE
@@ -24,7 +24,8 @@ DECLARE
     added text;
     later record;
 BEGIN
-    -- An administrator may apply an upgrade. A replaced function then keeps its owner, and could not use what is new and belongs to the administrator.
+    -- Give new objects to the owner of the store. If an administrator applies an upgrade, replaced functions keep their owner,
+    -- and could not use new objects that belong to the administrator.
     FOR added IN
         SELECT 'TABLE ' || c.oid::regclass FROM pg_catalog.pg_class c
         WHERE c.oid IN ('"cerrojo"."lock_share"'::regclass, '"cerrojo"."lock_life"'::regclass, '"cerrojo"."lock_turn"'::regclass)
@@ -36,7 +37,7 @@ BEGIN
         EXECUTE format('ALTER %s OWNER TO %s', added, store_owner);
     END LOOP;
     EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', internal);
-    -- A new function is open to all. A store that was opened to all stays so.
+    -- By default PUBLIC may execute a new function. Revoke that, unless the existing store was granted to PUBLIC.
     IF NOT EXISTS (
         SELECT FROM "cerrojo"."lock_store", pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
         WHERE p.oid = '"cerrojo"."lock_release"'::regproc AND a.grantee = 0) THEN
@@ -58,7 +59,8 @@ BEGIN
 END
 $$;
 
--- The sequence holds the other cluster's timelines. The clock would take years to reach it, and until then a restore could repeat tokens.
+-- Restart the sequence of a moved store, because its value includes the old cluster's timeline. The clock would take years to
+-- reach that value, and until then a restore could repeat tokens.
 DO $$
 BEGIN
     IF (SELECT is_moved FROM "cerrojo"."lock_about"()) THEN
@@ -71,15 +73,16 @@ INSERT INTO "cerrojo"."lock_store" AS s (version, cluster) SELECT 1, system_iden
 ON CONFLICT (one) DO UPDATE SET version = excluded.version, cluster = excluded.cluster,
     store_id = CASE WHEN s.cluster = excluded.cluster THEN s.store_id ELSE excluded.store_id END;
 
--- The trigger comes after lock_live, so an upgrade makes no leap: a standby that lacks the upgrade can still be promoted. But a server that was started
--- and has not been used since may hold a backup from before the upgrade, and leaps at once.
+-- Create the lock_leap trigger after calling lock_live, so that an upgrade does not make tokens jump: a standby that lacks the
+-- upgrade can still be promoted. The exception is a store unused since the server started. It may be a backup from before the
+-- upgrade, so its tokens jump at once.
 DO $$
 DECLARE
     is_unused boolean := EXISTS (SELECT FROM "cerrojo"."lock_life" l WHERE l.life NOT IN ('', "cerrojo"."lock_life"()));
 BEGIN
     PERFORM "cerrojo"."lock_live"();
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_trigger t WHERE t.tgrelid = '"cerrojo"."lock_life"'::regclass AND t.tgname = 'leap') THEN
-        -- Earlier releases have made it with 40 bits. Grants wait from here to the commit, so this comes last.
+        -- Earlier releases limited the sequence to 40 bits. Altering it blocks grants until the commit, so this comes last.
         ALTER SEQUENCE "cerrojo"."lock_token" MAXVALUE 4611686018427387903;
         CREATE TRIGGER leap AFTER UPDATE ON "cerrojo"."lock_life" FOR EACH ROW EXECUTE FUNCTION "cerrojo"."lock_leap"();
         UPDATE "cerrojo"."lock_life" SET life = life WHERE is_unused;

@@ -1,11 +1,12 @@
--- The shares of one name: its group. For the other functions alone: the caller has locked the name's row.
+-- Internal functions for groups. A share is the lease of a reader or of a holder of semaphore permits, and a group is all shares
+-- of one name. The caller has locked the name's row.
 --
 -- The row in "lock" stands for the group. It has an owner that no client knows, and lasts as long as the longest share. So a
 -- function that knows no shares sees the name as taken. A share counts only while the row has that very owner, and the owner
 -- changes only under FOR UPDATE. A grant within the group locks the row only FOR NO KEY UPDATE, so it passes the guarded
 -- transactions of other shares.
 
--- Readers have the total 0.
+-- The total number of permits that a share names: 4 for `2/4`, and 0 for a reader.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_total"(share text) RETURNS integer
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT CASE WHEN share = 'shared' THEN 0 ELSE pg_catalog.split_part(share, '/', 2)::integer END $$;
@@ -14,7 +15,7 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_taken"(share text) RETURNS integer
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT CASE WHEN share = 'shared' THEN 1 ELSE pg_catalog.split_part(share, '/', 1)::integer END $$;
 
--- What a group has taken, and of which total. A share counts until its row is removed, also after its end.
+-- The permits that a group uses (one for each reader), and its total. An expired share counts until its row is removed.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_load"(held "cerrojo"."lock", OUT taken bigint, OUT total integer)
 LANGUAGE plpgsql
 AS $$
@@ -24,7 +25,7 @@ BEGIN
 END
 $$;
 
--- Whether an owner may have this share beside that load. An earlier share of its own has to end first.
+-- Whether the share `wish` can be granted, given `taken` and `total` from lock_load. An owner's earlier share has to end first.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_fits"(held "cerrojo"."lock", by_owner uuid, wish text, taken bigint, total integer) RETURNS boolean
 LANGUAGE plpgsql
 AS $$
@@ -58,7 +59,7 @@ BEGIN
 END
 $$;
 
--- Makes the row that of a new group without shares. The row is locked FOR UPDATE.
+-- Starts a new, empty group in the name's row. The caller has locked the row FOR UPDATE.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_new_group"(of_name text) RETURNS "cerrojo"."lock"
 LANGUAGE plpgsql
 AS $$
@@ -105,8 +106,8 @@ BEGIN
 END
 $$;
 
--- When the first waiter may fit although no client has asked for anything: a writer after the last end, the others after the first one.
--- Nobody tells the end of a guarded transaction, so a share that stays for one is looked at each 100 ms.
+-- When an expiry may next let the first waiter in: the latest expiry of a share for a writer, the earliest for other waiters. The
+-- end of a guarded transaction sends no notification, so an expired share that it holds is polled every 100 ms.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_next_end"(held "cerrojo"."lock") RETURNS timestamptz
 LANGUAGE plpgsql
 AS $$
@@ -124,7 +125,7 @@ $$;
 
 -- Hands shares to the waiters, up to the first that does not fit. They are provisional, as in lock_hand_over.
 --
--- Shares come and go quickly, and a bitmap scan would never mark the index entries of the dead rows.
+-- Bitmap scans are off: share rows are short-lived, and a bitmap scan never marks the index entries of dead rows.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_admit"(held "cerrojo"."lock") RETURNS void
 LANGUAGE plpgsql SET enable_bitmapscan = off
 AS $$
@@ -162,7 +163,8 @@ BEGIN
 END
 $$;
 
--- Removes the shares that have ended. Passes a break of the group's row on to the others, and cuts them to their TTL if the clock was set back.
+-- Removes expired shares. Moves `broken` from the group's row to the remaining shares, and cuts them to their TTL if the clock
+-- was set back.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_tidy"(held "cerrojo"."lock") RETURNS void
 LANGUAGE plpgsql
 AS $$
@@ -182,7 +184,7 @@ BEGIN
 END
 $$;
 
--- Brings a name up to date, whoever holds it: what has ended goes, and the waiters that fit then enter.
+-- Removes the expired leases of a name, exclusive or shared, and grants the lock to the waiters that then fit.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_settle"(of_name text) RETURNS void
 LANGUAGE plpgsql
 AS $$
@@ -235,7 +237,8 @@ AS $$
         'broken', share.broken, 'again_ms', again_ms, 'is_own', is_own)::text
 $$;
 
--- The earliest live share of a group, as lock_held answers it. `busy` without one: guarded transactions keep the name, or it has just changed.
+-- The earliest live share of a group, in the format of lock_held. If there is none, the outcome is `busy`: guarded transactions
+-- still hold the name, or the group has just changed.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_earliest"(held "cerrojo"."lock", again_ms bigint) RETURNS "cerrojo"."lock_answer"
 LANGUAGE plpgsql SET enable_bitmapscan = off
 AS $$

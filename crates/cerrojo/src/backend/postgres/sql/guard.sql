@@ -1,13 +1,14 @@
--- The first statement of a transaction that only the holder of a lock may make, in the same database:
+-- lock_guard starts a guarded transaction: one that only the holder of a lock may run, in the database of the store.
 --
 --     BEGIN;
 --     SELECT "cerrojo"."lock_guard"(name, owner, token);
 --     ...
 --     COMMIT;
 --
--- It fails with SQLSTATE CR002 (stale: a greater token has been granted, which is the error's detail) or CR003 (not held any more) when the lock
--- is not the owner's by this very token; the error's hint says which store this is. Otherwise nobody is granted the lock until the transaction has ended, whatever the clocks say: a grant
--- locks the row FOR UPDATE, which waits for the lock that is taken here. Renewals pass.
+-- If the owner does not hold the lock with this token, the guard fails with SQLSTATE CR002 (stale: DETAIL has the greater token
+-- that was granted) or CR003 (no longer held). HINT names the store. After a successful guard, nobody is granted the lock until
+-- the transaction ends, whatever the clocks say: a grant needs FOR UPDATE on the row, which conflicts with the guard's FOR KEY
+-- SHARE. Renewals are not blocked.
 --
 -- Transactions of one grant run one at a time. One that begins while another is open waits for its end, up to the session's
 -- lock_timeout, and sees what it did. So an unanswered COMMIT takes effect before the next transaction reads, or never. Under
@@ -20,10 +21,10 @@
 -- PL/pgSQL block with EXCEPTION is a savepoint. So is each statement of psql with ON_ERROR_ROLLBACK: there, send BEGIN and the
 -- guard together.
 --
--- It cannot be prepared for a two-phase commit: PREPARE TRANSACTION fails, and undoes it.
+-- A guarded transaction cannot use two-phase commit: PREPARE TRANSACTION fails and rolls it back.
 --
--- A client that is idle inside the transaction for longer than the TTL, frozen or cut off, is disconnected by the server, and its transaction has
--- changed nothing; so is one that does not read what it has asked for over TCP. A shorter limit that the session has already stays.
+-- The server disconnects a client that is idle in the transaction for longer than the TTL, for example because it is frozen or
+-- cut off, and rolls back. The same happens if a client stops reading its results over TCP. Shorter session timeouts are kept.
 
 -- Each guarded transaction writes its name's row in this table, and so waits for the previous one. The stored names
 -- call that row a "turn". A holder of permits has a row of its own, whose name has the token as a second line. Only a
@@ -33,7 +34,7 @@
 -- "lock" would not do either, because renewals change it.
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_turn" (
     name  text COLLATE "C" PRIMARY KEY,
-    -- Of the latest grant that had one.
+    -- The token of the latest grant that ran a guarded transaction.
     token bigint NOT NULL
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
@@ -55,12 +56,12 @@ BEGIN
         RAISE EXCEPTION 'a guard inside of a savepoint would end with it: let it be the first statement of the transaction'
             USING ERRCODE = 'feature_not_supported';
     END IF;
-    -- Prepared, and forgotten by its manager, it would hold others off without end. What has exported its snapshot cannot be prepared.
+    -- A prepared transaction that its manager forgets would block the lock forever. Exporting a snapshot makes PREPARE fail.
     IF current_setting('max_prepared_transactions') <> '0' THEN
         ignored := pg_export_snapshot();
     END IF;
     FOREACH time_limit IN ARRAY ARRAY['idle_in_transaction_session_timeout', 'tcp_user_timeout'] LOOP
-        -- One of them is shown without its unit.
+        -- tcp_user_timeout is shown without its unit, so append ms.
         IF current_setting(time_limit) = '0'
             OR 1000 * extract(epoch FROM regexp_replace(current_setting(time_limit), '^(\d+)$', '\1ms')::interval) > for_ms THEN
             ignored := set_config(time_limit, for_ms::text, true);
@@ -70,7 +71,8 @@ BEGIN
 END
 $$;
 
--- Guards by a share, and answers it; NULL if it does not stand. The name's row keeps writers out, and the share's row keeps the share.
+-- Guards a transaction with a share. Returns the share, or NULL if it is no longer held. Locking the name's row keeps writers
+-- out, and locking the share's row prevents its removal.
 --
 -- A sequential scan would make SERIALIZABLE transactions of readers conflict.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_pin"(of_name text, by_owner uuid, with_token bigint) RETURNS text
@@ -115,7 +117,8 @@ DECLARE
 BEGIN
     SELECT l.ttl_ms INTO for_ms FROM "cerrojo"."lock" l
     WHERE l.name = of_name AND l.owner = by_owner AND l.token = with_token
-        -- Before the first request of a new life the clock may be another one, and nobody else has been granted it.
+        -- Ignore the expiry until lock_live has run after a restart or promotion: the clock may have changed, and this server has
+        -- not granted the lock to anyone else.
         AND (l.expires_at > clock_timestamp()
             OR NOT EXISTS (SELECT FROM "cerrojo"."lock_life" f WHERE f.one AND f.life = "cerrojo"."lock_life"()))
     FOR KEY SHARE;
@@ -130,7 +133,7 @@ BEGIN
     IF share IS NOT NULL THEN
         RETURN;
     END IF;
-    -- The owner may hold the lock elsewhere: then the client is of the wrong database.
+    -- Name the store in the error, because the client may hold the lock in another database.
     SELECT 'this is store ' || replace(s.store_id::text, '-', '') INTO this_store FROM "cerrojo"."lock_store" s;
     SELECT l.token INTO greatest_token FROM "cerrojo"."lock" l WHERE l.name = of_name;
     IF greatest_token > with_token THEN

@@ -1,6 +1,6 @@
--- The holders, as other clients may see them. A whole owner id would let them release.
+-- Reports holders to other clients. Owner ids are shortened, because a full id would let anyone release the lock.
 
--- The rows that are taken. It keeps its columns, so that an older `init` can replace it.
+-- The held locks. Do not change the columns: an older `init` must still be able to replace this view.
 CREATE OR REPLACE VIEW "cerrojo"."lock_holding" AS
     SELECT l.name, left(l.owner::text, 8) AS owner, l.token, l.identity,
         (1000 * extract(epoch FROM clock_timestamp() - l.granted_at))::bigint AS held_ms,
@@ -23,7 +23,7 @@ AS $$
     ORDER BY 3 LIMIT number
 $$;
 
--- The earliest holder of each of up to `number` names behind `after`, by name.
+-- The earliest holder of each of the first `number` held names that sort after `after`.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_listing"(after text, number bigint)
 RETURNS TABLE (name text, owner text, token bigint, identity text, held_ms bigint, ends_ms bigint, broken boolean, share text, ends_us bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = off SET enable_bitmapscan = off
@@ -41,7 +41,7 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_holder"(of_name text) RETURNS SETOF "
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT h.name, h.owner, h.token, h.identity, h.held_ms, h.ends_ms, h.broken FROM "cerrojo"."lock_leases"(of_name, 1) h $$;
 
--- Whose transactions hold the row of a name, which others are told is busy: for a person to read.
+-- Describes, for people, the transactions that lock a name's row and so cause the outcome `busy`.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_blockers"(of_name text) RETURNS SETOF text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -51,7 +51,7 @@ DECLARE
 BEGIN
     SELECT l.xmax INTO locker FROM "cerrojo"."lock" l WHERE l.name = of_name;
     lockers := ARRAY[locker::text];
-    -- Several that hold the row together have a number in common, which is an error where it is that of one alone.
+    -- If several transactions lock the row, xmax is a multixact id. For a plain transaction id the lookup may fail: ignore that.
     BEGIN
         lockers := lockers || ARRAY(SELECT m.xid::text FROM pg_get_multixact_members(locker) m);
     EXCEPTION WHEN OTHERS THEN

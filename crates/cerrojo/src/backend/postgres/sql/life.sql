@@ -17,7 +17,8 @@ BEGIN
 END
 $$;
 
--- A value that tells this life of the server from all others, and its table from one that is made anew from a dump or a template: that is another file.
+-- Identifies the current life by the timeline, the server's start time and the file path of the lock table. The path changes when
+-- the table is recreated from a dump or a template.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_life"() RETURNS text
 LANGUAGE sql VOLATILE
 AS $$
@@ -49,16 +50,17 @@ BEGIN
 END
 $$;
 
--- The first request of a new life prepares the store for it, and the others wait for that.
+-- Prepares the store after a restart, promotion or restore. The first request runs it, and other requests wait.
 --
--- Tokens go on above the milliseconds since 2025, which is all that a store without lock_leap has relied on. The last step calls that trigger. And the clock
--- may be another one than before: no lease has more than its TTL left.
+-- It raises the sequence to the milliseconds since 2025, which was the only protection in stores without lock_leap. The final
+-- UPDATE fires that trigger. The clock may have changed, so the time left of each lease is cut to its TTL.
 --
--- A restart lengthens no lease. A promoted server may lack the last renewals, so there each lease that runs has its whole TTL again. Its clock may be up to
--- 10 s ahead of the old one, so any other lease gets those 10 s more. But one that ended before the last commit that was replayed stays ended: both times are
--- by the old clock. A waiter's place is such a lease, of 6 s. It stays though its connection has closed, see lock_is_there.
+-- A restart lengthens no lease. A promoted server may lack the last renewals, so each live lease gets its full TTL again. The new
+-- clock may be up to 10 s ahead, so a lease that looks expired gets 10 s more. But a lease that expired before the last replayed
+-- commit stays expired, since both times come from the old clock. A place in the queue is treated as a lease of 6 s. It is kept
+-- although its connection has closed: see lock_is_there.
 --
--- The caller may have sequential scans turned off: their cost then seems so high that each statement would be compiled first.
+-- Sequential scans are enabled here. If the caller has disabled them, their estimated cost would make each statement JIT-compile.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_live"() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = on
 AS $$
@@ -85,7 +87,7 @@ BEGIN
         is_promoted := false;
     END IF;
     PERFORM setval('"cerrojo"."lock_token"', now_ms) FROM "cerrojo"."lock_token" t WHERE t.last_value < now_ms;
-    -- Before the rows of their groups, which must not end sooner.
+    -- Update shares first, so that a group's row does not expire before its shares.
     UPDATE "cerrojo"."lock_share" s
     SET expires_at = least(clock_timestamp() + s.ttl_ms * interval '1 ms', CASE
         WHEN NOT is_promoted THEN s.expires_at

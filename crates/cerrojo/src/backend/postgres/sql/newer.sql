@@ -11,14 +11,15 @@ BEGIN
         RAISE EXCEPTION 'the encoding of this database is %, and names of locks need UTF8: CREATE DATABASE ... ENCODING ''UTF8'' TEMPLATE template0 makes another one', current_setting('server_encoding')
             USING ERRCODE = 'feature_not_supported';
     END IF;
-    -- Names that stores of the first release did not use, so that others may have been called so. A store `x_next` has a function `x_next_end`, as `x` has.
+    -- Refuse store names that collide. The first release did not reserve these suffixes, so another store may use them. For
+    -- example, the stores `x` and `x_next` both have a function `x_next_end`.
     IF to_regclass('"cerrojo"."lock_turn_store"') IS NOT NULL OR to_regclass('"cerrojo"."lock_life_store"') IS NOT NULL
         OR to_regclass('"cerrojo"."lock_share_store"') IS NOT NULL OR to_regclass('"cerrojo"."lock_next_store"') IS NOT NULL
         OR to_regclass('"cerrojo".' || substring('"lock"' FROM '^(.*)_(?:turn|life|share|next)"$') || '_store"') IS NOT NULL THEN
         RAISE EXCEPTION 'of two stores in one schema, the name of one is that of the other with _turn, _life, _share or _next behind it, and such names belong to the other: give one of them a schema of its own'
             USING ERRCODE = 'duplicate_table';
     END IF;
-    -- IF NOT EXISTS would take anything of that name for ours. Each of ours is known by one of its columns.
+    -- IF NOT EXISTS would accept an unrelated object with the same name. Recognize each of our objects by one of its columns.
     SELECT r.oid::regclass::text INTO taken
     FROM (VALUES
         ('"cerrojo"."lock"', 'waiting'), ('"cerrojo"."lock_waiter"', 'alive_until'), ('"cerrojo"."lock_share"', 'of_group'),

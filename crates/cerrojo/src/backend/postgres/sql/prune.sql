@@ -1,5 +1,5 @@
--- Looks at up to `number` names behind `after`, by name, and removes those that have been free for as long as `idle_ms`, and waiters that
--- are gone. Tokens come from a sequence, so they do not start anew. Rows that another transaction holds are left for another time.
+-- Scans up to `number` names that sort after `after`. Removes the free names last granted at least `idle_ms` ago, and their
+-- expired waiters. Tokens come from a sequence, so they do not restart. Rows locked by another transaction are skipped.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_prune"(
     after text, number bigint, idle_ms bigint, OUT removed bigint, OUT seen bigint, OUT last text
 )
@@ -22,7 +22,7 @@ BEGIN
     GET DIAGNOSTICS removed = ROW_COUNT;
     DELETE FROM "cerrojo"."lock_turn" t
     WHERE t.name = ANY (free) AND NOT EXISTS (SELECT FROM "cerrojo"."lock" l WHERE l.name = t.name);
-    -- The shares of groups that are over. No group comes back, so this needs no lock on the name's row.
+    -- Remove the shares of ended groups. A group id is never reused, so this needs no lock on the name's row.
     WITH gone AS (
         DELETE FROM "cerrojo"."lock_share" s WHERE s.ctid = ANY (ARRAY(
             SELECT o.ctid FROM "cerrojo"."lock_share" o

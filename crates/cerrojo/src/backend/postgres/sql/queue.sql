@@ -14,9 +14,10 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_waiters"(of_name text, number bigint)
 LANGUAGE sql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT q.owner, q.identity FROM "cerrojo"."lock_queue"(of_name, number) q $$;
 
--- Removes the waiter that lock_queue shows as `waiter`, and tells it so. It waits for the name's row for a second, and then fails.
+-- Removes the waiter that lock_queue shows as `waiter`, and tells it so. It waits for the name's row for a second, and then
+-- fails.
 --
--- A waiter that hears nothing finds a row under the empty name with its next request, see lock_join.
+-- A polling waiter gets no notification. Its row is moved to the empty name, where lock_join finds it on the next request.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_dismiss"(of_name text, waiter text, OUT removed boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

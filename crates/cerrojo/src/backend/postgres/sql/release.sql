@@ -1,8 +1,9 @@
--- Takes back what the owners hold or wait for. The first waiter is made the owner in the same transaction.
+-- Releases leases and removes their owners from the queue. The first waiter becomes the holder in the same transaction.
 --
--- `ends`: until when the lease runs that is meant, as the owner was told. One that has been renewed since then stays. NULL: whatever the owner has.
+-- `ends` is the expiry time last reported to the owner. A lease renewed since then is kept. NULL releases whatever the owner has.
 
--- Whether a lease is as its owner has seen it. A hand-over does not tell the end, so its length is named instead, as a negative number.
+-- Whether the lease still expires at `ends`. A hand-over notification has no expiry time, so the owner then passes the length of
+-- the lease instead, in negative microseconds.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_ends_as"(granted_at timestamptz, expires_at timestamptz, ends bigint) RETURNS boolean
 LANGUAGE sql STABLE
 AS $$
@@ -10,8 +11,8 @@ AS $$
         ELSE "cerrojo"."lock_micros"(expires_at) = ends END
 $$;
 
--- Takes an owner that does not hold the lock out of the queue. Its request may be in a transaction that is not over, the connection being lost:
--- then the row is locked, or is being made, and the owner asks again.
+-- Removes an owner that does not hold the lock from the queue. After a lost connection, its acquire may still be uncommitted. The
+-- name's row is then locked or being inserted, so the outcome is `busy` and the owner retries.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_leave"(of_name text, by_owner uuid) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -36,7 +37,7 @@ BEGIN
         RETURN 'busy';
     END IF;
     DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name AND w.owner = by_owner;
-    -- Whoever moves up looks after the holder, as those before it did.
+    -- Waiters that move to the front must now wake when the lease expires, in case the holder has died.
     IF FOUND AND held.owner IS NOT NULL AND held.expires_at > clock_timestamp() THEN
         PERFORM "cerrojo"."lock_warn"(of_name, 1 + (1000 * extract(epoch FROM held.expires_at - clock_timestamp()))::bigint, 3);
     ELSIF FOUND THEN
@@ -46,6 +47,8 @@ BEGIN
 END
 $$;
 
+-- Releases a batch of leases, each only if it still matches its element of `ends`. Despite the names, this function serves
+-- `Lease::release`, and lock_release serves `Backend::give_back`.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_give_back"(
     names text[], owners uuid[], ends bigint[], patience_ms bigint, OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
 )
@@ -98,7 +101,8 @@ BEGIN
         PERFORM "cerrojo"."lock_end"(false);
         RETURN;
     END IF;
-    -- A statement of its own, so that the next ones see who had come to wait before these rows were locked.
+    -- Lock the rows in a separate statement, so that later snapshots include every waiter that joined before the rows were
+    -- locked.
     own := ARRAY(
         SELECT r.request FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
         JOIN "cerrojo"."lock" l ON l.name = r.name
@@ -112,8 +116,8 @@ BEGIN
         LEFT JOIN "cerrojo"."lock" l ON l.name = r.name
         WHERE requests IS NULL OR r.request <> ALL (requests) ORDER BY r.name
     LOOP
-        -- The owner may wait behind its own broken lease. That place goes, even if the lease stands.
-        -- The column `waiting` cannot tell: the place may be in a transaction that is not over.
+        -- The owner may be queued behind its own broken lease. Remove it from the queue, even if the lease is kept. The column
+        -- `waiting` is not reliable here, because the transaction that queued the owner may be uncommitted.
         is_busy := false;
         IF (ask.held).owner = ask.owner AND (ask.held).broken THEN
             PERFORM FROM "cerrojo"."lock" l WHERE l.name = ask.name AND l.token = (ask.held).token FOR NO KEY UPDATE SKIP LOCKED;
@@ -149,7 +153,7 @@ BEGIN
 END
 $$;
 
--- lock_give_back for callers that do not say which lease they mean.
+-- Releases whatever the owners hold or wait for: lock_give_back without `ends`. It serves `Backend::give_back`.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_release"(
     names text[], owners uuid[], patience_ms bigint, OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
 )

@@ -1,5 +1,5 @@
--- Sets the TTL anew of what the owners hold, and never shortens: a renewal may come late, or twice. Never creates, and changes no key column: guarded
--- transactions are in nobody's way here.
+-- Renews a batch of leases. It never shortens a lease, because a renewal may arrive late or twice. It creates no lease and
+-- changes no key column, so guarded transactions do not block it.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_renew"(
     names text[], owners uuid[], ttls_ms bigint[], patience_ms bigint, OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
 )
@@ -26,7 +26,7 @@ BEGIN
     IF cardinality(requests) = cardinality(names) THEN
         RETURN;
     END IF;
-    -- An owner that hears of its lease's end leaves a commit. A standby then knows that the lease had ended: see lock_live.
+    -- Force a commit record when an owner learns that its lease expired. A promoted standby then keeps it expired: see lock_live.
     PERFORM pg_current_xact_id() FROM unnest(names, owners) AS r (name, owner)
     JOIN "cerrojo"."lock" l ON l.name = r.name WHERE l.owner = r.owner AND l.expires_at <= clock_timestamp();
     FOR ask IN

@@ -1,11 +1,12 @@
--- The requests of readers and of holders of permits. All functions but the last are its steps: it has locked the name's row, which is `held`.
+-- Requests of readers and of holders of permits. Clients call lock_sharing, at the end of this file. It locks the name's row and
+-- passes it to the other functions as `held`.
 
--- A grant tells its end and its share.
+-- Builds the answer `granted`, with the expiry time and the share.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_granted"(token bigint, ends timestamptz, share text) RETURNS "cerrojo"."lock_answer"
 LANGUAGE sql STABLE
 AS $$ SELECT 'granted', token, "cerrojo"."lock_micros"(ends)::text || ' ' || share $$;
 
--- As lock_renew, for whatever the owner holds. lock_renew itself finds no share: its older callers would take it for an exclusive lease.
+-- Renews the owner's lease, exclusive or shared. lock_renew ignores shares, because older clients would treat them as exclusive.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_prolong"(held "cerrojo"."lock", by_owner uuid, for_ms bigint) RETURNS "cerrojo"."lock_answer"
 LANGUAGE plpgsql
 AS $$
@@ -78,7 +79,8 @@ BEGIN
 END
 $$;
 
--- The number of permits that a live holder or the first waiter for permits has named, if it is not that of `wish`.
+-- Detects disagreement on the total of permits. Returns the total of a live holder or of the first waiter for permits if it
+-- differs from the total in `wish`, and otherwise NULL.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_dissent"(held "cerrojo"."lock", by_owner uuid, wish text, total integer) RETURNS integer
 LANGUAGE plpgsql
 AS $$
@@ -100,7 +102,8 @@ BEGIN
 END
 $$;
 
--- A request by an owner without a lease, after lock_settle. So a waiter that is still there does not fit, and nobody behind it does.
+-- Acquires a share for an owner without a lease. lock_settle has run, so if waiters remain, the first does not fit and blocks all
+-- later requests.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_enter"(
     held "cerrojo"."lock", taken bigint, total integer, by_owner uuid, wish text, for_ms bigint, as_identity text, on_channel text, at_asked bigint
 ) RETURNS "cerrojo"."lock_answer"
@@ -135,7 +138,8 @@ BEGIN
 END
 $$;
 
--- Locks a name's row. With `making_ms` it makes a missing one, as lock_ask does. NULL: there is none; false: another transaction has it.
+-- Locks a name's row. With `making_ms` it inserts a missing row, as lock_ask does. Returns NULL if there is no row, and false if
+-- another transaction has locked it.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_open"(of_name text, making_ms text) RETURNS boolean
 LANGUAGE plpgsql
 AS $$
@@ -164,8 +168,8 @@ $$;
 
 -- A batch in which a name may come many times, each with another owner. A name's acquisitions run after its other requests.
 --
--- `verbs`: `renew`, `release`, `downgrade`, or the share to acquire: `shared`, or permits such as `2/4`. `times`: the TTL in ms; for a release, `ends`
--- of lock_give_back. The rest is as for lock_acquire. Only an acquisition and a downgrade can be late.
+-- `verbs`: `renew`, `release`, `downgrade`, or the share to acquire: `shared`, or permits such as `2/4`. `times`: the TTL in ms;
+-- for a release, `ends` of lock_give_back. The rest is as for lock_acquire. Only an acquisition and a downgrade can be late.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_sharing"(
     names text[], owners uuid[], times bigint[], identities text[], channels text[], asked bigint[], verbs text[], table_oid bigint,
     until_us bigint, patience_ms bigint,

@@ -1,7 +1,8 @@
 -- Steps that operations share, including those on the queue of waiters. Clients call none of them. The calling function has
 -- locked the name's row.
 
--- The first step of every operation. Answers what the clock shows, in microseconds since the epoch.
+-- Starts an operation: checks the isolation level, and runs lock_live if needed (life.sql). Returns the time in microseconds
+-- since 1970. The fast paths of lock_acquire and lock_give_back skip it, and check both conditions themselves.
 --
 -- A batch never waits for a row. A single request whose name was busy before may wait for `patience_ms`, and then fails. It waits
 -- for sessions that change the row, not for guarded transactions.
@@ -23,16 +24,16 @@ BEGIN
         ignored := set_config('lock_timeout', patience_ms::text, true);
         PERFORM FROM "cerrojo"."lock" l WHERE l.name = of_name FOR NO KEY UPDATE;
     END IF;
-    -- Nobody waits for the answer of a statement that has waited longer.
+    -- Limit lock waits to 1 s. After a longer wait, the client would no longer be waiting for the answer.
     ignored := set_config('lock_timeout', '1000', true);
     RETURN extract(epoch FROM clock_timestamp()) * 1000000;
 END
 $$;
 
--- The last step of every operation. What others count on has to be on the disk when it is answered: a grant that a crash could take back would be
--- granted, with its token, to another client as well. What a crash may take back need not wait for the disk: a place in a queue, which
--- the waiter's next request takes again; and a release that nobody waited for, without which the lock is held until its TTL ends.
--- Several operations in one transaction last if one of them does.
+-- Ends an operation by choosing whether its commit is synchronous. A grant must be durable before it is reported: if a crash lost
+-- it, another client could get the same lock and token. Two changes may commit asynchronously. A lost place in the queue is
+-- recreated by the waiter's next request. A lost release without waiters only leaves the lock held until its TTL ends. A
+-- transaction with several operations is durable if any of them needs it.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_end"(has_to_last boolean) RETURNS void
 LANGUAGE plpgsql
 AS $$
@@ -53,8 +54,8 @@ BEGIN
 END
 $$;
 
--- A server that was promoted grants greater tokens than the one before it, also if that one lives on: see lock_leap. The `init` of each release writes
--- this same formula, so it can never change.
+-- The next fencing token. A promoted server grants greater tokens than the old primary, even if that still runs: see lock_leap.
+-- The `init` of every release installs this formula, so it can never change.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_next_token"() RETURNS bigint
 LANGUAGE sql VOLATILE
 AS $$
@@ -67,8 +68,8 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_micros"(at timestamptz) RETURNS bigin
 LANGUAGE sql STABLE
 AS $$ SELECT (1000000 * pg_catalog.date_part('epoch', at))::bigint $$;
 
--- Until when a lease runs that is renewed: never shorter than before, and always a little longer. After the clock was set back, what it had left counts
--- from now.
+-- The expiry time after a renewal: at least 1 microsecond later than before. If the clock was set back, the old expiry is first
+-- cut to one TTL from now.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_later"(ends timestamptz, ttl_ms bigint, for_ms bigint) RETURNS timestamptz
 LANGUAGE sql VOLATILE
 AS $$
@@ -83,7 +84,7 @@ AS $$
     SELECT greatest(for_ms, least(ttl_ms, 1 + (1000 * pg_catalog.date_part('epoch', ends - pg_catalog.clock_timestamp()))::bigint))
 $$;
 
--- What marks the row of a group, see group.sql. Clients write their JSON without spaces.
+-- The identity that marks a group's row (group.sql). No client has this identity, because clients write JSON without spaces.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_group_identity"() RETURNS text
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT '[null, null, "shared"]' $$;
@@ -92,7 +93,8 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_is_group"(owner uuid, identity text) 
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT owner IS NOT NULL AND identity = "cerrojo"."lock_group_identity"() $$;
 
--- The share that a waiter asks for; NULL: all of the name. It has no column, for the reason that "lock_life" gives.
+-- The share that a waiter asks for, or NULL for an exclusive lock. It is stored in the identity, because adding a column would
+-- wait for long transactions, such as a dump, and block all clients meanwhile.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_wish"(identity text) RETURNS text
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT nullif(pg_catalog.split_part(identity, pg_catalog.chr(10), 2), '') $$;
@@ -102,8 +104,8 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_since"(identity text) RETURNS bigint
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT nullif(pg_catalog.split_part(identity, pg_catalog.chr(10), 3), '')::bigint $$;
 
--- Whether a waiter has asked lately, and its connection has not closed. The session that listens on a channel with `+` at its end has an
--- advisory lock on that name.
+-- Whether a waiter is alive: it has sent a request recently, and its connection is open. If its channel ends in `+`, the
+-- listening session holds an advisory lock on the channel name, so a free advisory lock means a closed connection.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_is_there"(waiter "cerrojo"."lock_waiter") RETURNS boolean
 LANGUAGE sql VOLATILE
 AS $$
@@ -111,8 +113,8 @@ AS $$
         ELSE NOT pg_catalog.pg_try_advisory_xact_lock_shared(pg_catalog.hashtextextended(waiter.channel, 0)) END
 $$;
 
--- For how many ms a lock that is handed over is the waiter's, until its first renewal. One that has been silent for long gets less, so that it
--- delays the others little beyond the end of its place.
+-- How many ms a lease handed to a waiter lasts until its first renewal. A waiter that has long been silent gets less. If it is
+-- dead, it then blocks the queue only a little beyond its `alive_until`.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_provisional"(waiter "cerrojo"."lock_waiter") RETURNS bigint
 LANGUAGE sql VOLATILE
 AS $$
@@ -149,7 +151,7 @@ BEGIN
 END
 $$;
 
--- The first `number` waiters ask again within `ms`, also when the holder has died.
+-- Tells the first `number` waiters to ask again within `ms`, so that they notice if the holder has died.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_warn"(of_name text, ms bigint, number integer) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -185,7 +187,8 @@ BEGIN
 END
 $$;
 
--- Makes the first live waiter the holder, with all that fit beside it; without one the lock is free. The row is locked FOR UPDATE.
+-- Grants the lock to the first live waiter, and to the next ones that can share it. Without a waiter, it frees the lock. The
+-- caller has locked the row FOR UPDATE.
 --
 -- The grant is provisional: it lasts for 2 s at most, until its first renewal. So a dead waiter delays nobody for longer. The
 -- next two waiters are told to ask again by then.
@@ -220,8 +223,9 @@ $$;
 
 -- Joins the queue or records a heartbeat, and reports the holder.
 --
--- A waiter is gone when nothing has been heard of it for 6 s, and then joins at the back. It asks again each 2.5 to 3 s; soon after it came; when the place before its own
--- ends; and if it is one of the first three, when the holder's TTL ends. A waiter that was removed is told `is_removed` once, see lock_dismiss.
+-- A waiter loses its place after 6 s without a request, and then joins at the back. It asks again every 2.5 to 3 s. It asks
+-- sooner just after joining, when the place ahead of it expires, and, if it is among the first three, when the lease expires. A
+-- waiter removed by lock_dismiss is told `is_removed` once.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_join"(
     held "cerrojo"."lock", by_owner uuid, for_ms bigint, as_identity text, on_channel text, at_asked bigint
 ) RETURNS "cerrojo"."lock_answer"

@@ -1,8 +1,9 @@
 -- Schema 1 of a PostgreSQL store: the tables. All times are the server's.
 --
--- Apply the files in this order, as the role that is to own the store: tables, life, steps, group, acquire, renew, release, sharing,
--- break, guard, holders, queue, prune, done; then grant for each role that is to use it. `cerrojo store init` does so in one transaction, and
--- `cerrojo store init --print` shows the text with a schema and a table of your choice in place of "cerrojo" and "lock".
+-- Apply the files in this order, as the role that is to own the store: tables, life, steps, group, acquire, renew, release,
+-- sharing, break, guard, holders, queue, prune, done; then grant for each role that is to use it. `cerrojo store init` does so in
+-- one transaction, and `cerrojo store init --print` shows the text with a schema and a table of your choice in place of "cerrojo"
+-- and "lock".
 
 DO $$
 BEGIN
@@ -19,16 +20,16 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock" (
     -- The token of the latest grant.
     token      bigint NOT NULL DEFAULT 0,
     granted_at timestamptz NOT NULL DEFAULT '-infinity',
-    -- Rises with each renewal: so it tells one state of a lease from all others.
+    -- Grows with each renewal, so it also serves as the version of the lease.
     expires_at timestamptz NOT NULL DEFAULT '-infinity',
     -- The TTL by which expires_at was set. No lease has more time left, whatever becomes of the clock.
     ttl_ms     bigint NOT NULL DEFAULT 0,
-    -- No renewal is taken any more.
+    -- A broken lease cannot be renewed.
     broken     boolean NOT NULL DEFAULT false,
     -- Whether the queue may have waiters. A release reads the queue only if this is set.
     waiting    boolean NOT NULL DEFAULT false,
     identity   text NOT NULL DEFAULT ''
-    -- Every index on a column that changes would end HOT updates: there is none.
+    -- No changing column has an index, because that would prevent HOT updates.
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
 -- The queues, each in the order of place. Changed by the session that has locked the name's row, and no other.
@@ -37,20 +38,21 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_waiter" (
     place       bigint NOT NULL,
     owner       uuid NOT NULL,
     ttl_ms      bigint NOT NULL,
-    -- Its second line has the share, and the third when it came: see lock_wish and lock_since.
+    -- Three lines: the client's identity, the requested share (lock_wish) and the time of joining (lock_since).
     identity    text NOT NULL,
     -- The waiter's notification channel. It is empty for a waiter that polls.
     channel     text NOT NULL,
-    -- The waiter's own time when its latest request left: what it is told with a hand-over, and counts from.
+    -- When the latest request was sent, by the waiter's clock. A hand-over returns it, and the waiter counts validity from it.
     asked       bigint NOT NULL,
-    -- When it asks again by itself.
+    -- When the waiter will ask again without a notification.
     wake_at     timestamptz NOT NULL,
-    -- A waiter of whom nothing has been heard until then has left.
+    -- The waiter loses its place if it sends no request by this time.
     alive_until timestamptz NOT NULL,
     PRIMARY KEY (name, place)
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
--- One row for each reader and each holder of permits, see group.sql. The columns are those of "lock". Changed by the session that has locked the name's row.
+-- One row for each reader and each holder of permits, see group.sql. The columns are those of "lock". Changed by the session that
+-- has locked the name's row.
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_share" (
     name       text COLLATE "C" NOT NULL,
     owner      uuid NOT NULL,
@@ -74,13 +76,13 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_store" (
     one      boolean PRIMARY KEY DEFAULT true CHECK (one),
     store_id uuid NOT NULL DEFAULT gen_random_uuid(),
     version  integer NOT NULL,
-    -- The cluster whose timelines the tokens count: standbys and restored backups are the same one; one that was made by pg_upgrade or
-    -- that a dump was restored into is another, and its timelines begin anew.
+    -- The system identifier of the cluster whose timelines the tokens use. Standbys and physical backups keep it. After
+    -- pg_upgrade or restoring a dump into another cluster it differs, and timelines start again.
     cluster  bigint NOT NULL
 );
 
--- One row: which life of the server was here last, see lock_live. A table of its own, since a new column for that of the first release would have to
--- wait for all transactions that have read there, as a dump has, with everybody else behind it.
+-- One row: the life of the server that last used the store (life.sql). It is a separate table, because adding a column to an
+-- existing table would wait for all transactions that have read it, such as a dump, and block all clients meanwhile.
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_life" (
     one  boolean PRIMARY KEY DEFAULT true CHECK (one),
     life text NOT NULL
@@ -106,8 +108,8 @@ BEGIN
 END
 $$;
 
--- Which store this is, whether it was brought here from another cluster, and what a request for a grant shows. The one function that every
--- version has.
+-- Returns the store's version and id, whether it was moved from another cluster, and the table OID that an acquire must present.
+-- This is the one function that every schema version has.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_about"(
     OUT version integer, OUT store_id uuid, OUT is_moved boolean, OUT table_oid bigint
 )
