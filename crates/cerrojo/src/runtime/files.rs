@@ -33,9 +33,17 @@ impl Draft {
         options.mode(old.map_or(0o666, |_| 0o600));
         let mut file =
             options.write(true).create_new(true).open(&self.0).map_err(step("create"))?;
+        let take_access = |file: &File| {
+            let copied = old.map_or(Ok(()), |old| copy_access(file, old, keep));
+            copied.map_err(step("give the old owner and mode to"))
+        };
+        // A user's write clears the setuid and setgid bits. A file that may get another owner must not have them back.
+        if keep == KeepOwner::IfAllowed {
+            take_access(&file)?;
+        }
         file.write_all(bytes).map_err(step("write"))?;
-        if let Some(old) = old {
-            copy_access(&file, old, keep).map_err(step("give the old owner and mode to"))?;
+        if keep == KeepOwner::Always {
+            take_access(&file)?;
         }
         file.sync_all().map_err(step("sync"))
     }
