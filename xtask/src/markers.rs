@@ -70,7 +70,7 @@ fn item<'a>(mut lines: impl Iterator<Item = &'a str>) -> Option<Item<'a>> {
 }
 
 fn has_tests(file: &str) -> bool {
-    ["/tests/", "/cerrojo-tests/", "/conformance/cases/", "/cerrojo-fence-suite/src/cases/"]
+    ["/tests/", "/cerrojo-tests/", "/conformance/cases/", "/cerrojo-fence-suite/src/cases.rs"]
         .iter()
         .any(|part| file.contains(part))
 }
