@@ -53,9 +53,11 @@ pub(crate) const LANGUAGES: &[Language] = &[
         linters: &[File("target/programs/linters/python/mypy")],
         files: ["lock.py", "worker.py"],
         build: "",
-        lint: r#""$LINTERS/python/bin/ruff" check lock.py worker.py
-"$LINTERS/python/bin/ruff" format --diff lock.py worker.py
-PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.py worker.py"#,
+        // The script for the manual's picture is checked with the example.
+        lint: r#"cp "$DOCS/server/screenshot.py" .
+"$LINTERS/python/bin/ruff" check lock.py worker.py screenshot.py
+"$LINTERS/python/bin/ruff" format --diff lock.py worker.py screenshot.py
+PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.py worker.py screenshot.py"#,
         demo: r#"SSL_CERT_FILE=$CA exec python3 lock.py "$1""#,
         worker: "python3 worker.py",
     },
@@ -176,6 +178,7 @@ impl Example {
     fn run_tools(&self, script: &str) {
         let mut command = self.shell(r#"exec sh -ec "$1""#);
         command.arg(script).env("LINTERS", repository("target/programs/linters"));
+        command.env("DOCS", repository("docs"));
         // The cache stays, because Go first compiles its standard library.
         command.env("GOCACHE", Path::new(env!("CARGO_TARGET_TMPDIR")).join("go"));
         command.envs(["XDG_CONFIG_HOME", "DOTNET_CLI_HOME"].map(|name| (name, self.folder.path())));
