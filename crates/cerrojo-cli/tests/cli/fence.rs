@@ -373,7 +373,10 @@ fn an_object_in_a_folder_loses_its_setuid_bit_when_a_user_replaces_it() {
         write "$@"; chmod 4755 "$1"; write "$@"; stat -c %a "$1""#;
     let world = World::new();
     let mut command = world.prepare(Command::new("sh"));
-    command.args(["-ec", script, crate::world::CERROJO]).arg(world.path("object")).arg(STORE);
+    command
+        .args(["-ec", script, env!("CARGO_BIN_EXE_cerrojo")])
+        .arg(world.path("object"))
+        .arg(STORE);
     let run = Running::start(command).finish();
     assert_eq!(run.stdout, "755\n", "{run:?}");
 }
