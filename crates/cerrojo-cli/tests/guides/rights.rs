@@ -125,7 +125,7 @@ fn postgres() {
         );
         server.superuser_sql(&rights).unwrap();
         let (mut site, owner) = (Site::new(), server.url("dba", database));
-        site.replace("postgres://dba@db.example/app", &format!("'{owner}'"));
+        site.replace("postgres://dba:secret@db.example/app", &format!("'{owner}'"));
         site.replace("--dbname app", &format!("--dbname '{owner}'"));
         site.run(&format!("{address}\n{way}"), 0);
         works(&site, [&*server.url("app", database); 2]);
