@@ -140,7 +140,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// A user and a password. Neither is ever shown.
+/// A user and a password. The password is never shown.
 #[derive(Clone)]
 pub(crate) struct Login {
     pub(crate) user: Option<String>,
@@ -158,7 +158,9 @@ impl Login {
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Login(..)")
+        // Without a password, the text in the place of the user may be the secret.
+        let user = self.user.as_ref().filter(|_| !self.password.is_empty());
+        f.debug_struct("Login").field("user", &user).finish_non_exhaustive()
     }
 }
 
