@@ -1,15 +1,13 @@
 //! The standard streams: absent readers, slow readers and terminals.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::Read,
     os::{
         fd::OwnedFd,
         unix::net::{UnixDatagram, UnixStream},
     },
     process::{Command, Stdio},
-    thread,
-    time::Duration,
 };
 
 use cerrojo::{AnyLocker, Options};
@@ -52,8 +50,11 @@ fn a_waiter_enters_while_nobody_reads_for_whom_it_waits() {
     let holder = world.hold("x");
     let (reader, stderr) = full();
     let waiter = with_stderr(&world, &["run", "x", "--", "touch", "entered"], stderr);
-    // This gives the waiter time to report its wait.
-    thread::sleep(Duration::from_millis(800));
+    // The program starts the thread `stderr` for its first line.
+    eventually("the wait is reported", || {
+        let mut threads = fs::read_dir(format!("/proc/{}/task", waiter.id())).unwrap().flatten();
+        threads.any(|it| fs::read(it.path().join("comm")).is_ok_and(|name| name == b"stderr\n"))
+    });
     world.let_go();
     holder.finish().assert_code(0);
     world.await_file("entered");
