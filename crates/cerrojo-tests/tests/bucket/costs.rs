@@ -1,4 +1,4 @@
-//! The requests of each operation, as docs/figures.md lists them.
+//! The requests of each operation, as docs/backends/bucket.md lists them.
 
 use cerrojo::{
     Break, Share,
