@@ -13,7 +13,7 @@ use crate::{
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        needing(&["zkServer.sh"], zoofirst_process_serves_a_round),
+        needing(&["zkServer.sh"], zookeeper_serves_a_round),
         needing(&["postgres"], postgres_serves_a_round),
         needing(&["etcd"], etcd_serves_a_round),
         needing(&["redis-server"], redis_serves_a_round),
@@ -25,10 +25,10 @@ pub(crate) fn tests() -> Vec<Trial> {
 /// A call limit that is long enough for a busy machine.
 const PATIENT: &str = "call_limit_ms=20000";
 
-fn zoofirst_process_serves_a_round() {
+fn zookeeper_serves_a_round() {
     let builder = ZooKeeperServer::builder().fast().option("maxSessionTimeout", "3600000");
-    let zoofirst_process = builder.start().unwrap();
-    round(&format!("zoofirst_process://{}/locks?{PATIENT}", zoofirst_process.address()));
+    let zookeeper = builder.start().unwrap();
+    round(&format!("zookeeper://{}/locks?{PATIENT}", zookeeper.address()));
 }
 
 fn postgres_serves_a_round() {

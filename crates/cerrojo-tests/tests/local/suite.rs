@@ -4,7 +4,8 @@ use std::{fs::File, path::PathBuf};
 
 use cerrojo::{
     Error, ErrorKind, Result,
-    backend::{local::Local, memory::Memory},
+    backend::local::Local,
+    backend::memory::Memory,
     conformance::{Capabilities, Capability, Harness, Instance, Severed},
 };
 use tempfile::TempDir;

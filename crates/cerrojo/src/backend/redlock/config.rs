@@ -210,7 +210,8 @@ mod tests {
     fn each_host_is_a_node_with_what_is_said_for_all() {
         let nodes = nodes("redlocks://u:p%40@a,b:7,c/3?prefix=x&ca=/f&ttl_max_ms=1000").unwrap();
         let servers: Vec<_> = nodes.iter().map(|node| format!("{:?}", node.servers)).collect();
-        assert_eq!(servers, [r#"One(("a", 6379))"#, r#"One(("b", 7))"#, r#"One(("c", 6379))"#]);
+        let one = |(host, port)| format!("One(Address {{ host: {host:?}, port: {port} }})");
+        assert_eq!(servers, [("a", 6379), ("b", 7), ("c", 6379)].map(one));
         for node in nodes {
             assert_eq!((node.db, node.space.as_str()), (3, "x"));
             assert_eq!(node.login.as_ref().unwrap().password, "p@");
