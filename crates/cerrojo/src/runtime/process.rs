@@ -35,7 +35,13 @@ impl Process {
 
 /// Spawns a task that reads or writes a connection. A forked child shares the socket. If it ran the task, it would take
 /// an answer away or send a call twice, and the parent's later calls would each get the answer of another.
-#[cfg(any(feature = "http", feature = "object-store", feature = "postgres", feature = "redis"))]
+#[cfg(any(
+    feature = "etcd",
+    feature = "http",
+    feature = "object-store",
+    feature = "postgres",
+    feature = "redis"
+))]
 pub(crate) fn spawn_confined(
     task: impl Future<Output = ()> + Send + 'static,
 ) -> tokio::task::JoinHandle<()> {
