@@ -140,7 +140,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// A user and a password. The password is never shown.
+/// A user and a password. Neither is ever shown: a mistyped URL can have the password in the place of the user.
 #[derive(Clone)]
 pub(crate) struct Login {
     pub(crate) user: Option<String>,
@@ -158,9 +158,7 @@ impl Login {
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Without a password, the text in the place of the user may be the secret.
-        let user = self.user.as_ref().filter(|_| !self.password.is_empty());
-        f.debug_struct("Login").field("user", &user).finish_non_exhaustive()
+        f.write_str("Login(..)")
     }
 }
 

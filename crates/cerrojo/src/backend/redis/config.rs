@@ -279,6 +279,7 @@ mod tests {
         assert_eq!(config.login.as_ref().unwrap().user.as_deref(), Some("ann"));
         assert_eq!(config.login.as_ref().unwrap().password, "p@ss:");
         assert!(!format!("{config:?}").contains("p@ss"));
+        assert!(!format!("{config:?}").contains("ann"), "a mistyped URL has its secret there");
         let config = parse("redis+sentinel://:s3cret@h/m?sentinel_password=guard").unwrap();
         assert_eq!(config.login.as_ref().unwrap().user, None);
         let shown = format!("{config:?}");

@@ -246,6 +246,7 @@ mod tests {
         let Login { user, password } = config.login.as_ref().unwrap();
         assert_eq!((user.as_deref(), password.as_str()), (Some("ann"), "p@s:s"));
         assert!(!format!("{config:?}").contains("p@s"));
+        assert!(!format!("{config:?}").contains("ann"), "a mistyped URL has its secret there");
         assert_eq!(config.acl().unwrap(), [Acl::new(Permission::ALL, AuthId::authed())]);
         let open = [Acl::new(Permission::ALL, AuthId::anyone())];
         assert_eq!(parse("zookeeper://h").unwrap().acl().unwrap(), open);
