@@ -291,7 +291,7 @@ fn advice(error: &redis::RedisError) -> &'static str {
             "; TLS failed: check that `ca`, `cert` and `key` match the server"
         }
         _ if error.kind() == Driver::AuthenticationFailed => "; user or password is wrong",
-        _ if error.kind() == Driver::RESP3NotSupported => "; the server must be Redis 7.0 or later",
+        _ if error.kind() == Driver::RESP3NotSupported => "; the server must be Redis 6.2 or later",
         _ => "",
     }
 }
@@ -302,6 +302,13 @@ mod tests {
 
     fn answer(code: &str) -> redis::RedisError {
         redis::make_extension_error(code.to_owned(), Some("why".to_owned()))
+    }
+
+    #[test]
+    fn an_old_server_is_told_the_oldest_version_that_works() {
+        let error = RedisError::Dial((Driver::RESP3NotSupported, "no HELLO").into());
+        let message = error.message("h:1");
+        assert!(message.contains("Redis 6.2 or later"), "{message}");
     }
 
     #[test]
