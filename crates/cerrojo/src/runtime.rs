@@ -1,4 +1,4 @@
-//! Time, randomness, tracing, forks and task scheduling. This module knows nothing of locks.
+//! Time, randomness, tracing, forks, durable files and task scheduling. This module knows nothing of locks.
 
 #[macro_use]
 pub(crate) mod events;

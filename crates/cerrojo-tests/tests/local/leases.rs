@@ -32,7 +32,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         // Proves: detached-lease
         ("a_detached_lease_outlives_the_process_that_acquired_it", detached_stands),
         // Proves: detached-lease
-        ("who_took_a_lease_up_is_whose_end_frees_it", taken_up_follows_its_holder),
+        ("a_resumed_lease_ends_with_its_new_process", resumed_follows_its_holder),
         ("a_short_renewal_takes_nothing_from_a_longer_one", longer_promise_stands),
         ("a_holder_that_wakes_after_its_loss_frees_nothing_that_was_renewed", late_holder),
         // Proves: detached-lease
@@ -100,7 +100,7 @@ fn detached_stands() -> Outcome {
     })
 }
 
-fn taken_up_follows_its_holder() -> Outcome {
+fn resumed_follows_its_holder() -> Outcome {
     let site = Site::new()?;
     let (mut first, mut second) = (open_talker(&site.store()), open_talker(&site.store()));
     let held = token_in(&first.ask("acquire job 60000 0", LONG)?);

@@ -190,7 +190,7 @@ impl LeaseRecord {
                 // If the runtime has ended, the work is dropped, which runs its clean-up.
                 drop(shared.schedule.submit(runtime, due, work));
             }
-            // The request stays listed as a release until the shutdown thread is done.
+            // The request stays listed as a release while this waits for the shutdown thread.
             Handover::Orphaned(_listed) => drop(Cleanup::of(&self)),
             Handover::Done => {}
         }

@@ -108,7 +108,7 @@ impl Crowd {
         let warm = samples.iter().skip(samples.len() / 10);
         let took = warm.map(|sample| (sample.ended - sample.cycle.asked) as f64 / 1e6).collect();
         Measurement::default().figure("cycles", "1/s", vec![figures::rate(&cycles)]).figure(
-            "time of a sample",
+            "time of a cycle",
             "ms",
             took,
         )

@@ -63,7 +63,7 @@ impl Bucket {
     /// The settings for the store below `prefix`, through a client of the crate `object_store` 0.14. Does no I/O.
     ///
     /// Turn the client's retries off: they are safe, but a release that is sent twice can be reported as lost. Through such a
-    /// client a prune deletes no object, and a refusal may cost two more requests::Objects, which read the store's clock.
+    /// client a prune deletes no object, and a refusal may cost two more requests, which read the store's clock.
     pub fn from_client(client: Arc<dyn ObjectStore>, prefix: &str) -> Builder {
         Builder::of(Source::Client(client, prefix.trim_end_matches('/').to_owned()))
     }

@@ -112,7 +112,7 @@ fn a_forked_process_gives_back_nothing_of_its_parent() {
 }
 
 /// Begins the work, and goes away without waiting for the answer.
-async fn slot_away_from(work: impl Future) {
+async fn poll_once_and_drop(work: impl Future) {
     let mut work = pin!(work);
     std::future::poll_fn(|context| {
         assert!(work.as_mut().poll(context).is_pending());
@@ -122,7 +122,7 @@ async fn slot_away_from(work: impl Future) {
 }
 
 #[test]
-fn a_take_up_that_reached_nobody_leaves_the_lease_standing() {
+fn a_resume_that_reached_nobody_leaves_the_lease_detached() {
     let (store, runtime) = (Memory::new(), new_runtime());
     let locks = Locker::new(store.clone());
     runtime.block_on(async {
@@ -130,7 +130,7 @@ fn a_take_up_that_reached_nobody_leaves_the_lease_standing() {
         let owner = guard.owner();
         guard.detach().await.unwrap();
         let away = store.interrupt();
-        slot_away_from(locks.resume(&name(), owner, Ttl::default())).await;
+        poll_once_and_drop(locks.resume(&name(), owner, Ttl::default())).await;
         drop(away);
         locks.close(Deadline::after(LIMIT)).await.unwrap();
     });
