@@ -140,7 +140,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// A user and a password. Neither is ever shown: a mistyped URL can have the password in the place of the user.
+/// A user and a password. `Debug` shows neither: a mistyped URL can have the password in the place of the user.
 #[derive(Clone)]
 pub(crate) struct Login {
     pub(crate) user: Option<String>,

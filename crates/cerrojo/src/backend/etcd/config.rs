@@ -1,6 +1,6 @@
 //! The store's settings: the URL, and the builder that can change them.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use super::keys::KeySpace;
 use crate::{
@@ -16,7 +16,7 @@ const PREFIX: &str = "cerrojo/";
 const CALL_LIMIT: Duration = Duration::from_secs(1);
 
 /// Everything that a connection and a lock need to know.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Config {
     pub(super) members: Vec<Address>,
     pub(super) login: Option<Login>,
@@ -24,6 +24,21 @@ pub(super) struct Config {
     pub(super) space: KeySpace,
     pub(super) sharing: Sharing,
     pub(super) call_limit: Duration,
+}
+
+/// Shows the user, and never the password.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { members, login, tls, space, sharing, call_limit } = self;
+        f.debug_struct("Config")
+            .field("members", members)
+            .field("user", &login.as_ref().and_then(|login| login.user.as_ref()))
+            .field("tls", tls)
+            .field("space", space)
+            .field("sharing", sharing)
+            .field("call_limit", call_limit)
+            .finish()
+    }
 }
 
 /// Opens an [`Etcd`](super::Etcd) store.
