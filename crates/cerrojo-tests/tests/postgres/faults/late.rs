@@ -17,7 +17,10 @@ use cerrojo_tests::{
 };
 use libtest_mimic::Trial;
 
-use super::site::{Site, connect, waiter};
+use super::{
+    listening::until_hearing,
+    site::{Site, connect, waiter},
+};
 use crate::server::{Locks, OnServer, Shared};
 
 pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
@@ -48,13 +51,18 @@ pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
 
 /// For a call whose reply is held back. If it ran into its limit on a slow server, it would be cancelled, and no new connection
 /// could get through to repeat it.
-async fn patient(site: &Site) -> cerrojo::Result<Locks> {
-    warm(connect(&site.url("call_limit_ms=20000")).await?).await
+async fn patient(site: &Site) -> Outcome<Locks> {
+    warm(site, connect(&site.url("call_limit_ms=20000")).await?).await
 }
 
-/// Makes the locker open its connections.
-async fn warm(locks: Locks) -> cerrojo::Result<Locks> {
-    locks.acquire("other").wait(LONG).await?.release().await?;
+/// Makes the locker connect and listen. The listener's test notification goes through a worker's connection, which may be the only
+/// open one. If the proxy held that call back, the request of the test would never be sent.
+async fn warm(site: &Site, locks: Locks) -> Outcome<Locks> {
+    let holder = site.direct().await?.try_acquire("other").await?;
+    let waiting = waiter(locks.clone(), "other", 60_000);
+    until_hearing(site, 1).await?;
+    holder.release().await?;
+    waiting.await??.release().await?;
     Ok(locks)
 }
 
@@ -124,7 +132,7 @@ async fn is_whole(guard: &cerrojo::FencedGuard) -> Outcome {
 }
 
 async fn late_request(site: Site) -> Outcome {
-    let (locks, others) = (warm(site.locks().await?).await?, site.direct().await?);
+    let (locks, others) = (warm(&site, site.locks().await?).await?, site.direct().await?);
     let before = site.proxy.counts()?;
     site.proxy.hold(Direction::ToServer)?;
     let answer = kind(locks.try_acquire("a").ttl(ttl(60_000)).await);
@@ -147,7 +155,7 @@ async fn never_granted(site: &Site, locks: &Locks, others: &Locks) -> Outcome {
 
 async fn unread_request() -> Outcome {
     let site = Site::alone().await?;
-    let (locks, others) = (warm(site.locks().await?).await?, site.direct().await?);
+    let (locks, others) = (warm(&site, site.locks().await?).await?, site.direct().await?);
     site.server.freeze()?;
     let answer = kind(locks.try_acquire("a").ttl(ttl(60_000)).await);
     assert_eq!(answer, Some(ErrorKind::Indeterminate));
