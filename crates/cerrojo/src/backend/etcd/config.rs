@@ -26,13 +26,14 @@ pub(super) struct Config {
     pub(super) call_limit: Duration,
 }
 
-/// Shows the user, and never the password.
+/// Shows the user, and never the password. A user without a password may be a misplaced password, so it is hidden too.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { members, login, tls, space, sharing, call_limit } = self;
+        let login = login.as_ref().filter(|login| !login.password.is_empty());
         f.debug_struct("Config")
             .field("members", members)
-            .field("user", &login.as_ref().and_then(|login| login.user.as_ref()))
+            .field("user", &login.and_then(|login| login.user.as_ref()))
             .field("tls", tls)
             .field("space", space)
             .field("sharing", sharing)
@@ -190,5 +191,7 @@ mod tests {
     fn a_password_is_never_shown() {
         let shown = format!("{:?}", Etcd::builder("etcd://ann:secret@h").login("bob", "secret"));
         assert!(shown.contains("bob") && !shown.contains("secret"), "{shown}");
+        let misplaced = format!("{:?}", Etcd::builder("etcd://secret:@h"));
+        assert!(!misplaced.contains("secret"), "{misplaced}");
     }
 }
