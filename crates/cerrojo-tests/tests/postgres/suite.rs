@@ -58,8 +58,9 @@ impl Servers {
             SetUp::Plain => Self::Plain(with_role(builder.start()?)?),
             SetUp::PgBouncer => {
                 let server = with_role(builder.start()?)?;
-                let bouncer = PgBouncer::builder(&server).user(ROLE).pool_size(8).start()?;
-                Self::PgBouncer(server, bouncer)
+                let bouncer = PgBouncer::builder(&server).user(ROLE).pool_size(8);
+                // Each test creates its own functions. A session that has served a hundred tests then stalls for seconds.
+                Self::PgBouncer(server, bouncer.option("server_lifetime", "10").start()?)
             }
             SetUp::Tls => {
                 let certificates = Certificates::new()?;
