@@ -40,8 +40,8 @@ const LAST: &[&str] = &[
 ];
 
 /// A program, and a part of the names of its tests that run while nothing else does. A debug build of the server needs a
-/// core to answer a thousand releases within the limit of a call.
-const ALONE: (&str, &str) = ("cerrojo-cli/serve_store", "a_thousand_waiters");
+/// core to answer a thousand calls in time. Late calls fail, or are copied on new connections.
+const ALONE: (&str, &str) = ("cerrojo-cli/serve_store", "a_thousand_");
 
 /// Groups the programs that follow the stores. A group starts when the one before it has ended.
 pub(crate) fn groups(mut programs: Vec<Program>) -> [Vec<Program>; 3] {
