@@ -4,7 +4,7 @@ pub(super) mod conninfo;
 mod hosts;
 pub(super) mod password;
 
-use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use tokio_postgres::config::Host;
 
@@ -150,15 +150,34 @@ pub enum Listen {
 }
 
 /// All settings of a store.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Config {
-    /// The driver's own settings. Its `Debug` hides the password.
+    /// The driver's own settings.
     pub(crate) server: tokio_postgres::Config,
     pub(crate) password: Password,
     pub(crate) tls: Tls,
     pub(crate) names: Names,
     pub(crate) listen: Listen,
     pub(crate) call_limit: Duration,
+}
+
+/// The driver hides the password. A user without a password may be a misplaced password, so it is hidden too.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { server, password, tls, names, listen, call_limit } = self;
+        let mut server = server.clone();
+        if server.get_password().is_none_or(<[u8]>::is_empty) {
+            server.user("..");
+        }
+        f.debug_struct("Config")
+            .field("server", &server)
+            .field("password", password)
+            .field("tls", tls)
+            .field("names", names)
+            .field("listen", listen)
+            .field("call_limit", call_limit)
+            .finish()
+    }
 }
 
 impl Config {

@@ -380,6 +380,13 @@ mod tests {
     }
 
     #[test]
+    fn a_password_in_the_place_of_the_user_is_not_shown() {
+        for url in ["postgres://secret:@db/app", "postgres://secret@db/app"] {
+            assert!(!format!("{:?}", parse(url).unwrap()).contains("secret"), "{url}");
+        }
+    }
+
+    #[test]
     fn quotes_and_backslashes_are_read_as_libpq_does() {
         let config = parse(r"user = 'a b' password = 'it\'s \\ x' host=/run/p").unwrap();
         assert_eq!(config.server.get_user(), Some("a b"));
