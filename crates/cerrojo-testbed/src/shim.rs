@@ -7,7 +7,7 @@ use std::{
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     process::Command,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use tempfile::TempDir;
@@ -211,6 +211,20 @@ impl ClockSkew {
     /// When the amount cannot be written.
     pub fn set_nanos(&self, ahead: i64) -> io::Result<()> {
         self.skew.write_all_at(&ahead.to_ne_bytes(), 0)
+    }
+
+    /// Sets the wall clock to this time, from which it runs on.
+    ///
+    /// # Errors
+    ///
+    /// As [`ClockSkew::set_nanos`], and for a time that is centuries away.
+    #[allow(clippy::disallowed_methods, reason = "the shim adds to the wall clock")]
+    pub fn set_time(&self, time: impl Into<SystemTime>) -> io::Result<()> {
+        let nanos = |length: Duration| i64::try_from(length.as_nanos()).map_err(io::Error::other);
+        self.set_nanos(match time.into().duration_since(SystemTime::now()) {
+            Ok(ahead) => nanos(ahead)?,
+            Err(behind) => -nanos(behind.duration())?,
+        })
     }
 
     /// As if the machine had just woken up, after it was suspended for so long altogether.

@@ -82,6 +82,28 @@
 //!
 //! To cancel a wait, drop its future. The [`ErrorKind`] of each error says what to do next.
 //!
+//! # Run a job once
+//!
+//! Each instance of a service calls this on its own timer, and one of them runs the job in each hour. See [`Locker::once`].
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use cerrojo::{Once, Outcome};
+//!
+//! # async fn send_report(_: &cerrojo::Occasion) -> cerrojo::Result<()> { Ok(()) }
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> cerrojo::Result<()> {
+//! # let locks = cerrojo::FencedLocker::connect("memory:").await?;
+//! let hourly = Once::per(Duration::from_secs(3600))?; // Or Once::at("0 * * * *"), or Once::for_key(version).
+//! match locks.once("report", &hourly).run(async |_guard, run| send_report(&run.occasion).await).await? {
+//!     Outcome::Ran(result) => result?,
+//!     Outcome::RunByAnother(run) => println!("skipped: {run}"),
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! # Stop when the lease is lost
 //!
 //! [`with`](Locker::with) acquires, runs your work, and releases. If the lease ends first, it drops the work and fails with
@@ -225,10 +247,11 @@
 //! | Hold it | [`Guard`], [`FencedGuard`], [`ApproximateGuard`], [`AnyGuard`], [`LeaseState`], [`LostSignal`] |
 //! | Protect data | [`fence`], [`FencingToken`], [`StoreId`], [`Claim`] |
 //! | Shares, sets and leaders | [`Share`], [`Permits`], [`AcquireAll`], [`AcquireAny`], [`Guards`], [`JointSignal`], [`Leaders`], [`AfterTerm`] |
+//! | Jobs that run once | [`Once`], [`OnceRequest`], [`Outcome`], [`RunResult`], [`JobInfo`], [`RunInfo`], [`RunState`], [`Occasion`], [`Forget`]; step by step: [`OnceSteps`], [`NextStep`], [`StartedRun`] |
 //! | One lease in several processes | [`OwnerId`], [`Renewed`], [`AnyRenewed`], [`Delegated`], [`OwnerOrigin`] |
 //! | Inspect and break | [`HolderInfo`], [`WaiterInfo`], [`Identity`], [`Activity`], [`Break`], [`watched`], [`record`] |
 //! | Errors | [`Error`], [`ErrorKind`], [`Result`], [`InvalidName`], [`InvalidTtl`], [`InvalidShare`], [`InvalidId`] |
-//! | Time | [`Deadline`], [`Instant`], [`parse_duration`], [`clock`] |
+//! | Time | [`Deadline`], [`Instant`], [`UtcTime`], [`parse_duration`], [`clock`] |
 //! | Generic code | [`Locker`], [`Acquire`], [`FencedStore`], [`ApproximateStore`], [`LockGuard`], [`Token`], [`NoToken`], [`Erased`], [`ErasedLease`] |
 //! | Write a store | [`spi`], [`sessions`], [`FencedGrant`], [`conformance`] |
 //!
@@ -245,6 +268,7 @@
 //! | `object-store` | the store in a bucket of S3, Google or Azure, with TLS, and [the fence for objects](fence::object) |
 //! | `http` | the locks of a `cerrojo serve`, with TLS |
 //! | `tower` | [the fence for HTTP services](fence::http), and the layer for their clients |
+//! | `cron` | [`Once::at`]: cron expressions and time zones |
 //! | `blocking` | lockers for programs without async code |
 //! | `record` | a [recorder](record) that writes a history for the judge of `cerrojo-lab`; for tests |
 //! | `conformance` | the test suite for a store of your own |
@@ -300,6 +324,10 @@ pub use locks::{
     guards::{Guards, JointSignal},
     leaders::{AfterTerm, Leaders},
     locker::{Acquire, Locker},
+    once::{
+        OnceRequest, RunResult,
+        steps::{NextStep, OnceSteps, Outcome, StartedRun},
+    },
     options::Options,
     renewed::{AnyRenewed, Renewed},
     request::{IntoLockName, IntoTtl, LockRequest},
@@ -316,9 +344,12 @@ pub use values::{
     duration::parse_duration,
     error::{Error, ErrorKind, Result},
     holder::{HolderInfo, Identity, WaiterInfo},
+    job::{Forget, JobInfo, Occasion, RunInfo, RunState},
     name::{InvalidName, LockName},
+    once::Once,
     owner::{InvalidId, OwnerId, StoreId},
     share::{InvalidShare, Permits, Share},
     token::{FencedGrant, FencingToken, NoToken, Token},
+    utc::UtcTime,
     validity::{Drift, InvalidTtl, Ttl},
 };

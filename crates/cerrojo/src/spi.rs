@@ -40,6 +40,15 @@
 //! * **A token is greater than that of every earlier hold which excludes it.**
 //! * **A call by owner id finds the owner's lease, whatever its share.**
 //!
+//! # Jobs
+//!
+//! A store that implements [`Inspect::job`], [`Inspect::job_names`] and [`Inspect::change_job`] can [run jobs once](crate::Locker::once).
+//! It keeps one text for each name, apart from the lock, and need not understand it.
+//!
+//! * **A read sees every write that was acknowledged before it.**
+//! * **A write takes effect only if the record is still as it was read,** and is durable when it is acknowledged.
+//! * **Nothing but such a write removes the record** before its [time](JobWrite::keep): no release, break or [`Inspect::prune`].
+//!
 //! # Stability
 //!
 //! A backend that compiles and passes the suite today does so with every compatible later version.
@@ -49,15 +58,16 @@
 //! | Required methods of [`Backend`], [`Lease`] and [`Inspect`], and the contract | Stable. No method is added or changed. |
 //! | Provided methods | Stable. More may come, each with a default. A backend that wraps another one should forward all of them. |
 //! | [`Acquired`], [`Wait`], [`BoundTo`], [`Break`], [`Admission`] | Stable. No variant is added. |
-//! | [`Request`], [`Presence`], [`Refusal`], [`HolderInfo`](crate::HolderInfo), [`WaiterInfo`](crate::WaiterInfo), [`ErrorKind`] | May get more methods, fields or variants. |
+//! | [`Request`], [`Presence`], [`Refusal`], [`JobChange`], [`JobChanged`], [`HolderInfo`](crate::HolderInfo), [`WaiterInfo`](crate::WaiterInfo), [`ErrorKind`] | May get more methods, fields or variants. |
 //! | [`poll_until_granted`], [`not_held`], [`Load`], [`blocking_waiter`], [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
-//! | [`Poll`], [`FencedGrant`](crate::FencedGrant), [`Identity`](crate::Identity) | Stable. No field is added. |
+//! | [`Poll`], [`JobRecord`], [`JobWrite`], [`RunStart`], [`RunHolder`], [`FencedGrant`](crate::FencedGrant), [`Identity`](crate::Identity) | Stable. No field is added. |
 //! | Conformance cases | A new case that asks more of a store needs a new capability, which a backend has to declare. |
 //! | The task that makes a call, the timing of renewals and retries, the value of [`CALL_LIMIT`], texts of errors | Not stable. |
 
 mod backend;
 pub(crate) mod erased;
 mod inspect;
+pub(crate) mod job;
 mod lease;
 mod load;
 #[cfg(any(
@@ -89,6 +99,7 @@ pub(crate) mod waiters;
 pub use self::{
     backend::{Acquired, Backend, CALL_LIMIT, Refusal},
     inspect::{Break, Inspect},
+    job::{JobChange, JobChanged, JobRecord, JobWrite, RunHolder, RunStart},
     lease::{Lease, not_held},
     load::{Admission, Load, blocking_waiter, no_downgrade, other_total},
     presence::Presence,

@@ -117,6 +117,7 @@ impl Harness for EtcdHarness {
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
             .with(Capability::Explains)
+            .with(Capability::Jobs)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

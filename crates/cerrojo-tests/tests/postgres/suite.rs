@@ -126,6 +126,7 @@ impl Harness for PostgresHarness {
             .with(Capability::Processes)
             .with(Capability::ListsWaiters)
             .with(Capability::Explains)
+            .with(Capability::Jobs)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

@@ -138,6 +138,7 @@ impl Harness for RedisHarness {
             .with(Capability::Processes)
             .with(Capability::ListsWaiters)
             .with(Capability::Explains)
+            .with(Capability::Jobs)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

@@ -109,6 +109,7 @@ impl Harness for RedlockHarness {
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
             .with(Capability::Explains)
+            .with(Capability::Jobs)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

@@ -125,6 +125,7 @@ impl Harness for ZooKeeperHarness {
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
             .with(Capability::Explains)
+            .with(Capability::Jobs)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

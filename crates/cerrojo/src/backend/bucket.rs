@@ -25,6 +25,7 @@ mod change;
 mod draft;
 mod format;
 mod inspect;
+mod jobs;
 mod slot;
 mod store;
 

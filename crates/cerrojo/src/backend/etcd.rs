@@ -20,6 +20,7 @@
 //! | `NAME/LEASE-shared/OWNER`, `NAME/LEASE-2of4/OWNER` | a reader; 2 of 4 permits | at release, or with the lease |
 //! | `!session/LEASE` | `stands` for the lease of a detached lock, otherwise empty | with the lease |
 //! | `!store` | the store id | after a restore |
+//! | `!job/NAME`, not encoded | the record of a job's runs | by `prune`, when its time is over |
 //!
 //! `NAME` is percent-encoded outside `A-Z a-z 0-9 . _ -`, so `a/b` never joins the queue of `a`. An entry moves to
 //! another lease by a rewrite of its key, which keeps the create revision.
@@ -59,6 +60,7 @@ mod guarded;
 mod handshake;
 mod heartbeat;
 mod inspect;
+mod jobs;
 mod keys;
 mod link;
 mod session;

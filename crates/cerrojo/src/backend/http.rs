@@ -14,6 +14,7 @@
 mod channel;
 mod config;
 mod error;
+mod jobs;
 mod lease;
 mod link;
 mod waiting;
@@ -21,20 +22,19 @@ mod wire;
 
 use std::{marker::PhantomData, sync::Arc, time::Duration};
 
-use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::json;
 
 pub use self::lease::HttpLease;
 use self::{
     error::{HttpError, lacks_shares},
     link::Link,
-    wire::{Broken, Holders, Lock, Locks, Pruned, Waiters},
+    wire::{Broken, Holders, Lock, Locks, Pruned, Waiters, encoded},
 };
 use crate::{
-    Activity, Error, ErrorKind, FencingToken, HolderInfo, LockName, NoToken, OwnerId, Result,
-    Share, Token, Ttl, WaiterInfo,
+    Activity, Error, ErrorKind, FencingToken, HolderInfo, JobInfo, LockName, NoToken, OwnerId,
+    Result, Share, Token, Ttl, WaiterInfo,
     net::error::StoreError,
-    spi::{Acquired, Backend, Break, Inspect, Request},
+    spi::{Acquired, Backend, Break, Inspect, JobChange, JobChanged, Request},
 };
 
 /// A store may round a short TTL up to this: it is the default minimum of ZooKeeper.
@@ -284,8 +284,16 @@ impl<T: Token> Inspect for Http<T> {
     async fn prune(&self) -> Result<u64> {
         Ok(self.link.post_once::<Pruned>("prune", &json!({})).await?.pruned)
     }
-}
 
-fn encoded(name: &LockName) -> PercentEncode<'_> {
-    utf8_percent_encode(name.as_str(), NON_ALPHANUMERIC)
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        jobs::read(&self.link, name).await
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        jobs::names(&self.link, after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        jobs::change(&self.link, name, change).await.map(Some)
+    }
 }

@@ -7,7 +7,7 @@
 //!
 //! * Every holder is on this machine. TTLs run on `CLOCK_BOOTTIME`, which restarts with it. A suspend extends them,
 //!   since all processes sleep. A grant, renewal or release is a commit that survives SIGKILL but is not synced.
-//! * Only the token counter must survive a power loss. Tokens are granted below a synced mark, and continue above it
+//! * Only the token counter and the records of jobs must survive a power loss. Tokens are granted below a synced mark, and continue above it
 //!   after a reboot. They follow the wall clock, so a restored store repeats none.
 //! * Each renewal raises the end of a lease. A release or break names the end that it has read, so a late one does
 //!   nothing.

@@ -14,12 +14,13 @@ use tokio::sync::watch;
 
 use self::tables::{Blocked, Granted, News, Tables};
 use crate::{
-    Activity, Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, LockName, OwnerId, Result,
-    Share, StoreId, Ttl, WaiterInfo,
+    Activity, Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, JobInfo, LockName, OwnerId,
+    Result, Share, StoreId, Ttl, WaiterInfo,
     clock::{self, Instant},
     runtime::mutex::Mutex,
     spi::{
-        Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held,
+        Acquired, Backend, Break, CALL_LIMIT, Inspect, JobChange, JobChanged, Lease, Refusal,
+        Request, not_held,
         terms::{Terms, lost_unless, methods_from_terms},
         waiters::keep_place,
     },
@@ -296,6 +297,18 @@ impl Inspect for Memory {
 
     async fn prune(&self) -> Result<u64> {
         self.store.call(Tables::prune).await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.store.call(|tables| tables.job(name)).await?.parse(name)
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.store.call(|tables| tables.job_names(after, limit)).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        self.store.call(|tables| tables.change_job(name, change)).await?.map(Some)
     }
 }
 

@@ -23,6 +23,7 @@
 //! | `PREFIX:{NAME}:wants` | a hash of each waiter's request and channel | with the queue |
 //! | `PREFIX:{NAME}:shares` | a hash of the readers or permits, and their sum | with the longest share |
 //! | `PREFIX:{NAME}:ends` | the shares by their end, and in order of entry | with the longest share |
+//! | `PREFIX:{NAME}:job` | a hash with the `record` of a job's runs | when the record's time is over |
 //!
 //! The braces put a lock's keys into one cluster slot. Each open store listens on a channel `PREFIX:waiter:RANDOM`. The shares are
 //! not stored under the lock's key, because the `GET` of an older client would fail on a hash.
@@ -59,6 +60,7 @@ pub(super) mod format;
 pub(super) mod handshake;
 pub(super) mod info;
 pub(super) mod inspect;
+pub(super) mod jobs;
 pub(super) mod link;
 mod replicas;
 pub(super) mod script;

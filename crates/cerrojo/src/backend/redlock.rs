@@ -53,6 +53,7 @@ mod ballot;
 mod client;
 mod config;
 mod inspect;
+mod jobs;
 mod node;
 mod quarantine;
 mod round;

@@ -18,6 +18,7 @@
 //! | Node below the root | Kind | Content |
 //! |---|---|---|
 //! | `!store` | persistent | the store id |
+//! | `!jobs/NAME` | persistent | the record of a job's runs |
 //! | `NAME` | container | none |
 //! | `NAME/_c_OWNER-SESSION-lock-0000000007` | ephemeral | JSON: host, pid, label, `ttl_ms`, `broken`, `downgraded` |
 //! | `NAME/_c_OWNER-SESSION-lock-shared-lock-0000000008` | ephemeral | a reader's JSON; permits have `2of4` for `shared` |
@@ -66,6 +67,7 @@ mod entry;
 mod error;
 mod guarded;
 mod inspect;
+mod jobs;
 mod notes;
 mod queue;
 mod session;

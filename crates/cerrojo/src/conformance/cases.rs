@@ -5,6 +5,7 @@ mod crowds;
 mod drops;
 mod exclusion;
 mod inspect;
+mod jobs;
 mod keeping;
 mod leaders;
 mod loss;
@@ -41,6 +42,7 @@ pub(super) fn all<H: Harness>() -> Vec<Case<H>> {
     cases.extend(several_holders());
     cases.extend(reasons());
     cases.extend(several_names_and_leaders());
+    cases.extend(once());
     cases.extend(crowds().map(Case::isolated));
     cases.extend(on_every_runtime().into_iter().flat_map(Case::on_both_runtimes));
     cases
@@ -239,6 +241,25 @@ fn several_names_and_leaders<H: Harness>() -> Vec<Case<H>> {
         case!(sets::acquire_any_gets_one_name_and_leaves_the_others_free),
         case!(leaders::a_leader_that_resigns_lets_another_win, Explains),
         case!(leaders::leaders_never_overlap_campaign_again_and_are_observed, NamesHolder),
+    ]
+}
+
+fn once<H: Harness>() -> Vec<Case<H>> {
+    use jobs::records;
+    vec![
+        case!(jobs::jobs_of_five_clients_at_once_run_once_in_each_period, Jobs),
+        case!(jobs::jobs_that_run_fail_or_die_are_skipped_with_one_read, Jobs),
+        case!(jobs::jobs_with_retries_are_taken_over_that_often_and_only_in_their_period, Jobs),
+        case!(jobs::jobs_that_are_awaited_tell_how_they_ended, Jobs),
+        case!(jobs::jobs_with_a_key_are_repeated_until_one_succeeds, Jobs),
+        case!(jobs::jobs_without_a_recorded_run_are_never_skipped, Jobs),
+        case!(jobs::jobs_run_and_end_after_lost_answers, Jobs),
+        case!(jobs::jobs_take_no_write_of_a_holder_that_was_replaced, Jobs),
+        case!(jobs::jobs_of_a_clock_that_is_ahead_stop_no_schedule_silently, Jobs),
+        case!(jobs::jobs_with_a_new_schedule_run_at_its_first_later_time, Jobs),
+        case!(records::jobs_lose_no_change_of_clients_that_race, Jobs),
+        case!(records::jobs_are_listed_by_name_and_are_no_locks, Jobs),
+        case!(records::jobs_outlive_their_lock_until_their_time_is_over, Jobs),
     ]
 }
 

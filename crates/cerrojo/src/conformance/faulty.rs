@@ -10,9 +10,9 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Activity, Error, ErrorKind, HolderInfo, Instant, LockName, OwnerId, Result, Share, Token, Ttl,
-    WaiterInfo, clock,
-    spi::{Acquired, Backend, Break, Inspect, Lease, Request},
+    Activity, Error, ErrorKind, HolderInfo, Instant, JobInfo, LockName, OwnerId, Result, Share,
+    Token, Ttl, WaiterInfo, clock,
+    spi::{Acquired, Backend, Break, Inspect, JobChange, JobChanged, Lease, Request},
 };
 
 /// A call that can fail.
@@ -29,6 +29,10 @@ pub enum Call {
     Renew,
     /// [`Lease::release`].
     Release,
+    /// [`Inspect::job`]. It is noted with an owner id of zeros.
+    ReadJob,
+    /// [`Inspect::change_job`]. It is noted with an owner id of zeros.
+    ChangeJob,
 }
 
 /// How a call fails.
@@ -363,6 +367,20 @@ impl<B: Backend> Inspect for Faulty<B> {
 
     async fn prune(&self) -> Result<u64> {
         self.inner.prune().await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        let fault = self.faults.called(Call::ReadJob, OwnerId::from_bytes([0; 16]));
+        self.faults.pass(fault, self.inner.job(name), drop).await
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.inner.job_names(after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        let fault = self.faults.called(Call::ChangeJob, OwnerId::from_bytes([0; 16]));
+        self.faults.pass(fault, self.inner.change_job(name, change), drop).await
     }
 }
 

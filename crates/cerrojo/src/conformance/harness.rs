@@ -124,6 +124,8 @@ pub enum Capability {
     /// The store tells why a request waits. It keeps an [`Activity`](crate::Activity), and a renewal reports a downgrade. If it
     /// lists waiters, it tells how long they have waited, and can [remove one](crate::spi::Inspect::break_waiter).
     Explains,
+    /// The store keeps the [records of jobs](crate::spi#jobs).
+    Jobs,
 }
 
 impl Capability {
@@ -144,6 +146,7 @@ impl Capability {
             Self::Permits => "permits",
             Self::Push => "push",
             Self::Explains => "explains",
+            Self::Jobs => "jobs",
         }
     }
 }

@@ -42,7 +42,7 @@ pub(crate) struct Settings {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) backend: ArcBackend,
-    pub(super) settings: Settings,
+    pub(crate) settings: Settings,
     pub(crate) meters: Meters,
     /// Counts acquisitions and leases, until they have ended.
     pub(crate) open: TaskTracker,

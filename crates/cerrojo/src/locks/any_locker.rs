@@ -9,9 +9,10 @@ use super::{
 };
 use crate::{
     AcquireAll, AcquireAny, Activity, AfterTerm, AnyGuard, AnyRenewed, Break, Deadline, Delegated,
-    Erased, FencedLocker, FencingToken, HolderInfo, Identity, IntoLockName, IntoTtl, Leaders,
-    LockName, LockRequest, Locker, NoToken, OwnerId, OwnerOrigin, Result, Ttl, Wait, WaiterInfo,
-    spi::Request,
+    Erased, FencedLocker, FencingToken, Forget, HolderInfo, Identity, IntoLockName, IntoTtl,
+    JobInfo, Leaders, LockName, LockRequest, Locker, NoToken, Once, OnceRequest, OwnerId,
+    OwnerOrigin, Result, Ttl, Wait, WaiterInfo,
+    spi::{JobChange, JobChanged, Request},
 };
 
 /// A locker on a store that may be approximate, such as Redis. Each [guard](AnyGuard) says which promise the store makes.
@@ -116,6 +117,11 @@ impl AnyLocker {
         Leaders::new(Arc::clone(self.core()), name.into_lock_name())
     }
 
+    /// See [`Locker::once`].
+    pub fn once(&self, name: impl IntoLockName, once: &Once) -> OnceRequest<AnyGuard> {
+        OnceRequest::new(self.core(), AnyGuard::new, name, once)
+    }
+
     /// See [`Locker::resume`], also for errors and cancel safety.
     pub async fn resume(
         &self,
@@ -168,6 +174,11 @@ impl AnyLocker {
         async fn downgrade(name: &LockName, owner: OwnerId) -> Result<()>;
         async fn break_waiter(name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>>;
         async fn set_activity(name: &LockName, owner: OwnerId, activity: Option<&Activity>) -> Result<()>;
+        async fn job(name: impl IntoLockName) -> Result<JobInfo>;
+        async fn jobs(after: Option<&LockName>, limit: usize) -> Result<Vec<JobInfo>>;
+        async fn forget_runs(name: impl IntoLockName, which: Forget) -> Result<usize>;
+        async fn job_as_stored(name: &LockName) -> Result<JobInfo>;
+        async fn change_job(name: &LockName, change: &JobChange) -> Result<JobChanged>;
         async fn prune() -> Result<u64>;
         async fn close(deadline: Deadline) -> Result<()>;
     }

@@ -22,11 +22,13 @@
 
 mod guard;
 mod locker;
+mod once;
 mod request;
 mod thread;
 
 pub use self::{
     guard::{AnyGuard, FencedGuard, Guard, Guards},
     locker::{AnyLocker, FencedLocker, Leaders, Locker, connect, connect_with},
+    once::OnceRequest,
     request::{AcquireAll, AcquireAny, LockRequest},
 };

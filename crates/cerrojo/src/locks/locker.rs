@@ -22,12 +22,12 @@ use super::{
 #[cfg(doc)]
 use crate::LockRequest;
 use crate::{
-    AcquireAll, AcquireAny, Activity, AfterTerm, BoundTo, Delegated, Error, ErrorKind, Guard,
-    HolderInfo, Identity, Leaders, LockName, Options, OwnerId, OwnerOrigin, Renewed, Result, Share,
-    Ttl, Wait, WaiterInfo,
+    AcquireAll, AcquireAny, Activity, AfterTerm, BoundTo, Delegated, Error, ErrorKind, Forget,
+    Guard, HolderInfo, Identity, JobInfo, Leaders, LockName, Once, OnceRequest, Options, OwnerId,
+    OwnerOrigin, Renewed, Result, Share, Ttl, Wait, WaiterInfo,
     clock::{self, Deadline},
     keeper::delegation,
-    spi::{ArcBackend, Backend, Break, Request, TokenOf, erased::erase},
+    spi::{ArcBackend, Backend, Break, JobChange, JobChanged, Request, TokenOf, erased::erase},
 };
 
 /// A locker with its backend in its type, for code that is generic over stores. Most programs use [`FencedLocker`](crate::FencedLocker), which has all
@@ -217,6 +217,76 @@ impl<B: Backend> Locker<B> {
     /// Follows who [leads](Locker::lead) `name`.
     pub fn leaders(&self, name: impl IntoLockName) -> Leaders {
         Leaders::new(Arc::clone(&self.core), name.into_lock_name())
+    }
+
+    /// Runs a job once for its period or key, however many processes call this, and whenever each of them does.
+    ///
+    /// The store records the run under the lock `name`, before the job starts. So a period is started at most once, even if the job
+    /// fails or its process dies, unless it has [`retries`](OnceRequest::retries). A key is repeated until a run succeeds, and the other callers wait
+    /// for that. Only a store that loses an acknowledged write can start a job more often. This is no scheduler: call it from a timer.
+    ///
+    /// ```
+    /// use cerrojo::{Once, Outcome};
+    ///
+    /// # async fn migrate() -> std::io::Result<()> { Ok(()) }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let locks = cerrojo::FencedLocker::connect("memory:").await?;
+    /// let request = locks.once("migrate", &Once::for_key("v7")?);
+    /// let task = tokio::spawn(request.run(async |_guard, _run| migrate().await));
+    /// if let Outcome::Ran(result) = task.await?? {
+    ///     result?;
+    /// }
+    /// assert!(locks.job("migrate").await?.last_success().is_some());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn once(&self, name: impl IntoLockName, once: &Once) -> OnceRequest<Guard<TokenOf<B>>> {
+        OnceRequest::new(&self.core, Guard::new, name, once)
+    }
+
+    /// The last runs of the job `name`. It has none if it has never run [once](Locker::once).
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] from a store that keeps no runs, and [`ErrorKind::Corrupt`] for a damaged record; else as
+    /// [`Locker::holders`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn job(&self, name: impl IntoLockName) -> Result<JobInfo> {
+        self.core.job(&name.into_lock_name()?).await
+    }
+
+    /// Up to `limit` jobs, by name, from the first name after `after`. Each costs a read. A damaged record is left out, with a
+    /// warning in the log. Other errors and cancel safety are those of [`Locker::job`].
+    pub async fn jobs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<JobInfo>> {
+        SyncFuture::new(self.core.jobs(after, limit)).await
+    }
+
+    /// Removes runs from the record of the job `name`, and counts them. It does not stop a job that is running.
+    ///
+    /// # Errors
+    ///
+    /// As [`Locker::job`], and when the outcome is unknown.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn forget_runs(&self, name: impl IntoLockName, which: Forget) -> Result<usize> {
+        Ok(self.change_job(&name.into_lock_name()?, &JobChange::Forget(which)).await?.count)
+    }
+
+    /// [`Locker::job`] with a single read, for a lock server. A run that has died may still show as running.
+    pub async fn job_as_stored(&self, name: &LockName) -> Result<JobInfo> {
+        self.core.job_as_stored(name).await
+    }
+
+    /// Changes the record of a job for another process, as a lock server does. Errors and cancel safety are those of
+    /// [`JobChange::apply`] and [`Locker::forget_runs`].
+    pub async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<JobChanged> {
+        self.core.change_job(name, change).await
     }
 
     /// Resumes a lease by its [owner id](Guard::owner), wherever it was acquired, and renews it from now on with this TTL.
@@ -572,7 +642,8 @@ impl<B: Backend> Locker<B> {
         Ok(removed)
     }
 
-    /// Removes records that are no longer needed from the store, and returns their number.
+    /// Removes records that are no longer needed from the store, and returns their number. The record of a job stays until
+    /// [its time is over](JobInfo::kept_until).
     ///
     /// # Errors
     ///
@@ -582,7 +653,8 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn prune(&self) -> Result<u64> {
-        self.core.call("prune", self.backend().prune()).await
+        let of_locks = self.core.call("prune", self.backend().prune()).await?;
+        Ok(of_locks + SyncFuture::new(self.core.prune_jobs()).await?)
     }
 
     #[cfg(feature = "record")]

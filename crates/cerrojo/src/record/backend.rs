@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use super::file::{Fields, HistoryFile, OpenCall, half, start_of, unless_exclusive};
 use crate::{
-    Activity, Break, HolderInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
+    Activity, Break, HolderInfo, JobInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
     clock::Instant,
-    spi::{Acquired, Backend, Inspect, Lease, Request},
+    spi::{Acquired, Backend, Inspect, JobChange, JobChanged, Lease, Request},
 };
 
 /// A store whose calls go into a history. [`Recorder::locker`](super::Recorder::locker) makes one.
@@ -166,6 +166,18 @@ impl<B: Backend> Inspect for Recorded<B> {
 
     async fn prune(&self) -> Result<u64> {
         self.backend.prune().await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.backend.job(name).await
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.backend.job_names(after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        self.backend.change_job(name, change).await
     }
 }
 

@@ -217,12 +217,6 @@ impl<F: Future, L: Future<Output = ()>> Future for Limited<F, L> {
 
 /// Microseconds since 1970 by the wall clock, or 0 before 1970. That clock can be set to any time, so safety must not depend on
 /// it.
-#[cfg(any(
-    all(feature = "local", target_os = "linux"),
-    feature = "etcd",
-    feature = "object-store",
-    feature = "zookeeper"
-))]
 pub(crate) fn wall_micros() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(0, |since| u64::try_from(since.as_micros()).unwrap_or(u64::MAX))

@@ -13,11 +13,11 @@ use super::{
     waiting::Outcome,
 };
 use crate::{
-    Activity, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo, clock,
+    Activity, HolderInfo, JobInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo, clock,
     runtime::mutex::Mutex,
     spi::{
-        Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held,
-        only_exclusive, other_total, terms::lost_unless,
+        Acquired, Backend, Break, Inspect, JobChange, JobChanged, Refusal, Request, no_downgrade,
+        not_held, only_exclusive, other_total, terms::lost_unless,
     },
 };
 
@@ -214,5 +214,17 @@ impl<S: SessionStore> Inspect for Sessions<S> {
 
     async fn prune(&self) -> Result<u64> {
         self.client.store.prune().await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.client.store.job(name).await
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.client.store.job_names(after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        self.client.store.change_job(name, change).await
     }
 }

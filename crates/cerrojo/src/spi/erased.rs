@@ -8,9 +8,10 @@ use std::{any::Any, fmt::Debug, marker::PhantomData, num::NonZeroU64, sync::Arc,
 use futures_util::future::BoxFuture;
 
 use crate::{
-    Activity, FencedGrant, HolderInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
+    Activity, FencedGrant, HolderInfo, JobInfo, LockName, OwnerId, Result, Share, Token, Ttl,
+    WaiterInfo,
     clock::Instant,
-    spi::{Acquired, Backend, Break, Inspect, Lease, Request, TokenOf},
+    spi::{Acquired, Backend, Break, Inspect, JobChange, JobChanged, Lease, Request, TokenOf},
 };
 
 pub(crate) type ArcBackend = Arc<dyn DynBackend>;
@@ -89,6 +90,17 @@ pub(crate) trait DynBackend: Debug + Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<()>>;
     fn stand_back(&self, ttl: Ttl) -> Duration;
     fn prune(&self) -> BoxFuture<'_, Result<u64>>;
+    fn job<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<JobInfo>>;
+    fn job_names<'a>(
+        &'a self,
+        after: Option<&'a LockName>,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Vec<LockName>>>;
+    fn change_job<'a>(
+        &'a self,
+        name: &'a LockName,
+        change: &'a JobChange,
+    ) -> BoxFuture<'a, Result<Option<JobChanged>>>;
 }
 
 pub(crate) trait DynLease: Debug + Send + 'static {
@@ -235,6 +247,26 @@ impl<B: Backend> DynBackend for B {
 
     fn prune(&self) -> BoxFuture<'_, Result<u64>> {
         Box::pin(Inspect::prune(self))
+    }
+
+    fn job<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<JobInfo>> {
+        Box::pin(Inspect::job(self, name))
+    }
+
+    fn job_names<'a>(
+        &'a self,
+        after: Option<&'a LockName>,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Vec<LockName>>> {
+        Box::pin(Inspect::job_names(self, after, limit))
+    }
+
+    fn change_job<'a>(
+        &'a self,
+        name: &'a LockName,
+        change: &'a JobChange,
+    ) -> BoxFuture<'a, Result<Option<JobChanged>>> {
+        Box::pin(Inspect::change_job(self, name, change))
     }
 }
 
@@ -453,6 +485,18 @@ impl<T: Token> Inspect for Erased<T> {
 
     async fn prune(&self) -> Result<u64> {
         self.0.prune().await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.0.job(name).await
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.0.job_names(after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        self.0.change_job(name, change).await
     }
 }
 

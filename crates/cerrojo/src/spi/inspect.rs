@@ -1,6 +1,7 @@
-//! Listing, breaking and pruning locks.
+//! Listing, breaking and pruning locks, and the records of jobs.
 
-use crate::{Error, ErrorKind, HolderInfo, LockName, Result, WaiterInfo};
+use super::job::{JobChange, JobChanged, keeps_no_runs};
+use crate::{Error, ErrorKind, HolderInfo, JobInfo, LockName, Result, WaiterInfo};
 
 /// When a broken lock becomes free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,7 +12,7 @@ pub enum Break {
     Now,
 }
 
-/// The operator's calls. Every store has them, so that every command works on every store.
+/// The calls that need no lease. Every store has them, so that every command works on every store.
 pub trait Inspect {
     /// The [first holder](Inspect::holder) of each of up to `limit` locks, by name, from the first name after `after`.
     ///
@@ -109,4 +110,41 @@ pub trait Inspect {
     ///
     /// When the store could not be asked.
     fn prune(&self) -> impl Future<Output = Result<u64>> + Send;
+
+    /// Reads the [record of a job](super#jobs), and [parses](super::JobRecord::parse) it.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked. Default: [`ErrorKind::Invalid`], for a store without such records.
+    fn job(&self, _name: &LockName) -> impl Future<Output = Result<JobInfo>> + Send {
+        std::future::ready(Err(keeps_no_runs()))
+    }
+
+    /// The first `limit` names after `after` that have a record of a job, in order.
+    ///
+    /// # Errors
+    ///
+    /// As [`Inspect::job`].
+    fn job_names(
+        &self,
+        _after: Option<&LockName>,
+        _limit: usize,
+    ) -> impl Future<Output = Result<Vec<LockName>>> + Send {
+        std::future::ready(Err(keeps_no_runs()))
+    }
+
+    /// Reads the record of a job, [applies](JobChange::apply) the change, and makes its write. `None`: the record was no longer as it was
+    /// read, and the core calls again.
+    ///
+    /// # Errors
+    ///
+    /// Those of `apply` and of [`Inspect::job`], and when the outcome is unknown. [`not_held`](super::not_held) if the write
+    /// names a [holder](super::JobWrite::holder) that has lost the lock.
+    fn change_job(
+        &self,
+        _name: &LockName,
+        _change: &JobChange,
+    ) -> impl Future<Output = Result<Option<JobChanged>>> + Send {
+        std::future::ready(Err(keeps_no_runs()))
+    }
 }

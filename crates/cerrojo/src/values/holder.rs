@@ -139,7 +139,7 @@ impl fmt::Display for WaiterInfo {
 }
 
 /// The host, the process and the label.
-struct Who<'a>(&'a Identity);
+pub(super) struct Who<'a>(pub(super) &'a Identity);
 
 impl fmt::Display for Who<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

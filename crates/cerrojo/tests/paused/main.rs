@@ -5,7 +5,9 @@ mod shares;
 
 use std::time::Duration;
 
-use cerrojo::{ErrorKind, Instant, LeaseState, Locker, Ttl, backend::memory::Memory};
+use cerrojo::{
+    ErrorKind, Instant, LeaseState, Locker, Once, Outcome, Ttl, Wait, backend::memory::Memory,
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -91,4 +93,20 @@ async fn a_short_wait_is_not_refused_because_of_an_own_release_whose_answer_was_
     locks.acquire("job").await.unwrap().release().await.unwrap_err();
     let again = locks.acquire("job").wait(Duration::from_millis(40)).await.unwrap();
     assert_eq!(again.state(), LeaseState::Held);
+}
+
+/// The short wait for the holder's record must not go on. An outage at its end would send the standby away.
+#[tokio::test(start_paused = true)]
+async fn a_standby_takes_up_its_long_wait_as_soon_as_the_run_is_recorded() {
+    let (locker, once) = (Locker::new(Memory::new()), Once::per(MINUTE * 60 * 24 * 3_650).unwrap());
+    let steps = locker.once("job", &once).retries(1).steps().unwrap();
+    let acquire = async |wait| match wait {
+        Wait::Until(end) if end.instant() < Instant::now() + MINUTE => {
+            drop(locker.once("job", &once).run(async |_, _| Err::<(), _>("failed")).await?);
+            std::future::pending().await
+        }
+        _ => Ok(()),
+    };
+    let outcome = cerrojo::clock::within(MINUTE / 10, Box::pin(steps.acquire(acquire))).await;
+    assert!(matches!(outcome, Ok(Ok(Outcome::Ran(())))));
 }

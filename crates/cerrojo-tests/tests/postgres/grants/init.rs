@@ -220,7 +220,7 @@ pub(crate) async fn a_table_whose_name_is_taken_is_refused_with_the_reason(site:
 }
 
 /// Those of the functions that users call.
-const CALLED: [&str; 21] = [
+const CALLED: [&str; 24] = [
     "about",
     "acquire",
     "blockers",
@@ -232,6 +232,9 @@ const CALLED: [&str; 21] = [
     "guard_share",
     "holder",
     "holders",
+    "job_names",
+    "job_read",
+    "job_swap",
     "leases",
     "listing",
     "prune",
@@ -276,7 +279,7 @@ pub(crate) async fn a_role_that_init_names_can_touch_nothing_but_by_what_users_c
     let any = "SELECT count(*) FILTER (WHERE has_table_privilege(oid,
         'SELECT, INSERT, UPDATE, DELETE, TRUNCATE, REFERENCES, TRIGGER')), count(*)";
     let tables = session.ask(&format!("{any} {relations} AND relkind = 'r'")).await?;
-    assert_eq!(tables, "0|6");
+    assert_eq!(tables, "0|7");
     let any = "SELECT count(*) FILTER (WHERE has_sequence_privilege(oid, 'USAGE, SELECT, UPDATE')), count(*)";
     assert_eq!(session.ask(&format!("{any} {relations} AND relkind = 'S'")).await?, "0|1");
     assert_eq!(session.ask("SELECT has_schema_privilege('cerrojo', 'CREATE')").await?, "f");

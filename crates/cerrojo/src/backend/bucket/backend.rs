@@ -9,13 +9,13 @@ use super::{
     store::Store,
 };
 use crate::{
-    Activity, Break, Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, LockName, OwnerId,
-    Result, Share, StoreId, Ttl,
+    Activity, Break, Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, JobInfo, LockName,
+    OwnerId, Result, Share, StoreId, Ttl,
     clock::{self, Instant},
     objects::values::WriteId,
     runtime::{mutex::Mutex, rng},
     spi::{
-        Acquired, Backend, Inspect, Lease, Refusal, Request, not_held,
+        Acquired, Backend, Inspect, JobChange, JobChanged, Lease, Refusal, Request, not_held,
         terms::{Terms, lost_unless, methods_from_terms},
     },
 };
@@ -146,6 +146,18 @@ impl Inspect for Bucket {
 
     async fn prune(&self) -> Result<u64> {
         self.store.prune().await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.store.job(name).await
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.store.job_names(after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        self.store.change_job(name, change).await
     }
 }
 

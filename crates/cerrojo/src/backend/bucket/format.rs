@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `PREFIX/store` | `{"v":1,"id":"…"}`. In a cloud only `init` makes it, so a mistyped prefix is not a second store. |
 //! | `PREFIX/locks/NAME.json` | The [`Record`] of one lock. |
+//! | `PREFIX/jobs/NAME.json` | The record of a job's runs. |
 //! | `PREFIX/clock` | Random bytes, written to read the store's clock from their `Last-Modified`. |
 //!
 //! `NAME` is the lock name in lower-case base32hex, with a slash after each 200 digits. This keeps the order of names, and needs no
@@ -230,12 +231,25 @@ impl Keys {
         format!("{}probe-", self.prefix)
     }
 
-    pub(super) fn locks(&self) -> String {
-        format!("{}locks", self.prefix)
+    pub(super) fn locks(&self) -> Folder {
+        Folder(format!("{}locks", self.prefix))
+    }
+
+    pub(super) fn jobs(&self) -> Folder {
+        Folder(format!("{}jobs", self.prefix))
     }
 
     pub(super) fn lock(&self, name: &LockName) -> String {
-        let mut key = self.locks();
+        self.locks().key(name)
+    }
+}
+
+/// The objects of one kind: one for each name.
+pub(super) struct Folder(pub(super) String);
+
+impl Folder {
+    pub(super) fn key(&self, name: &LockName) -> String {
+        let mut key = self.0.clone();
         for (index, digit) in BASE32HEX.encode(name.as_str().as_bytes()).chars().enumerate() {
             key.extend((index % PART_BYTES_MAX == 0).then_some('/'));
             key.push(digit);
@@ -243,12 +257,12 @@ impl Keys {
         key + SUFFIX
     }
 
-    /// `None` for an object that is no lock.
+    /// `None` for an object of another kind.
     pub(super) fn name_of(&self, key: &str) -> Option<LockName> {
-        let digits = key.strip_prefix(&self.locks())?.strip_suffix(SUFFIX)?.replace('/', "");
+        let digits = key.strip_prefix(&self.0)?.strip_suffix(SUFFIX)?.replace('/', "");
         let name =
             String::from_utf8(BASE32HEX.decode(digits.as_bytes()).ok()?).ok()?.parse().ok()?;
-        (self.lock(&name) == key).then_some(name)
+        (self.key(&name) == key).then_some(name)
     }
 }
 
@@ -312,7 +326,10 @@ mod tests {
         assert!(
             all.iter().all(|key| key.len() <= 1_024 && key.split('/').all(|part| part.len() < 256))
         );
-        assert_eq!(all.iter().filter_map(|key| keys.name_of(key)).collect::<Vec<_>>(), names);
+        assert_eq!(
+            all.iter().filter_map(|key| keys.locks().name_of(key)).collect::<Vec<_>>(),
+            names
+        );
     }
 
     #[test]
@@ -324,7 +341,7 @@ mod tests {
         );
         for foreign in ["app/locks/D9NM4.json", "app/locks/d9/nm4.json", "app/locks/x", "app/store"]
         {
-            assert_eq!(keys.name_of(foreign), None);
+            assert_eq!(keys.locks().name_of(foreign), None);
         }
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 use super::{
     change::Call,
     draft::{Decision, Draft, Whose},
-    format::{FREE_BYTES, Record},
+    format::{FREE_BYTES, Folder, Record},
     store::Store,
 };
 use crate::{
@@ -29,23 +29,23 @@ const PRUNE_AFTER_SECS: u64 = 86_400;
 /// After this a prune starts nothing more, so that it answers within the time limit of a call.
 const PRUNE_TIME: Duration = Duration::from_secs(CALL_LIMIT.as_secs() / 2);
 
-/// The objects of locks, in the order of their names.
-struct Names<'a> {
+/// The objects of a folder, in the order of their names.
+pub(super) struct Names<'a> {
     store: &'a Store,
+    folder: Folder,
     after: String,
     listed: Option<BoxStream<'static, Answer<Listed>>>,
     has_ended: bool,
 }
 
 impl<'a> Names<'a> {
-    fn after(store: &'a Store, name: Option<&LockName>) -> Self {
-        let keys = &store.place.keys;
-        let after = name.map_or_else(|| keys.locks(), |name| keys.lock(name));
-        Self { store, after, listed: None, has_ended: false }
+    pub(super) fn after(store: &'a Store, folder: Folder, name: Option<&LockName>) -> Self {
+        let after = name.map_or_else(|| folder.0.clone(), |name| folder.key(name));
+        Self { store, folder, after, listed: None, has_ended: false }
     }
 
     /// Up to `count` more that are wanted. Empty at the end.
-    async fn next(
+    pub(super) async fn next(
         &mut self,
         count: usize,
         is_wanted: impl Fn(&Listed) -> bool,
@@ -55,7 +55,7 @@ impl<'a> Names<'a> {
         while found.len() < count && !self.has_ended {
             match patience.bound(self.next_object()).await {
                 Ok(Some(object)) if is_wanted(&object) => {
-                    found.extend(place.keys.name_of(&object.key).map(|name| (name, object)));
+                    found.extend(self.folder.name_of(&object.key).map(|name| (name, object)));
                 }
                 Ok(object) => self.has_ended = object.is_none(),
                 Err(error) => {
@@ -71,7 +71,7 @@ impl<'a> Names<'a> {
         let place = &self.store.place;
         let mut listed = match self.listed.take() {
             Some(listed) => listed,
-            None => place.objects.list(&place.keys.locks(), &self.after).await?,
+            None => place.objects.list(&self.folder.0, &self.after).await?,
         };
         let Some(object) = listed.next().await.transpose()? else { return Ok(None) };
         (self.listed, self.after) = (Some(listed), object.key.clone());
@@ -94,7 +94,8 @@ impl Store {
         after: Option<&LockName>,
         limit: usize,
     ) -> Result<Vec<HolderInfo>> {
-        let (mut names, mut held) = (Names::after(self, after), Vec::new());
+        let (mut names, mut held) =
+            (Names::after(self, self.place.keys.locks(), after), Vec::new());
         while held.len() < limit && !names.has_ended {
             let batch = names.next(BATCH.min(limit - held.len()), may_be_held).await?;
             let looks: Vec<_> = batch.iter().map(|(name, _)| self.holders(name)).collect();
@@ -141,7 +142,8 @@ impl Store {
             (Instant::now() + PRUNE_TIME, |error: RequestError| error.at(&self.place.url()));
         let now = self.place.patience().repeat(|| self.confirm()).await.map_err(failed)?;
         let old_secs = now.unwrap_or(0).saturating_sub(PRUNE_AFTER_SECS);
-        let (mut names, may_delete, mut count) = (Names::after(self, None), OnceCell::new(), 0);
+        let (mut names, may_delete, mut count) =
+            (Names::after(self, self.place.keys.locks(), None), OnceCell::new(), 0);
         let prune_one = async |name: LockName, object: Listed| match may_be_held(&object) {
             true => self.clear(&name).await,
             false => self.delete(&object.key, old_secs, &may_delete).await.map_err(failed),

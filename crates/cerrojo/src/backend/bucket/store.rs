@@ -185,7 +185,7 @@ impl Store {
     }
 
     /// A time that the store's clock has reached.
-    async fn time_by_a_write(&self) -> Answer<u64> {
+    pub(super) async fn time_by_a_write(&self) -> Answer<u64> {
         let last = *self.last_clock_reading.lock();
         if let Some((_, secs)) = last.filter(|(at, _)| Instant::now().since(*at) < CLOCK_READ_EVERY)
         {

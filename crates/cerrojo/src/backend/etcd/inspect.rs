@@ -15,9 +15,9 @@ use super::{
     wire::{KeyValue, LeaseTimeToLiveRequest, RangeRequest},
 };
 use crate::{
-    HolderInfo, Identity, LockName, Result, WaiterInfo,
+    HolderInfo, Identity, JobInfo, LockName, Result, WaiterInfo,
     net::error::At,
-    spi::{Break, Inspect, note::Note},
+    spi::{Break, Inspect, JobChange, JobChanged, note::Note},
 };
 
 /// How many keys are read at once, at most, and about how many bytes.
@@ -60,6 +60,7 @@ impl EtcdStore {
     ) -> Result<Vec<HolderInfo>, EtcdError> {
         let mut firsts: BTreeMap<LockName, KeyValue> = BTreeMap::new();
         let mut page = RangeRequest::all(&self.inner.space.all());
+        page.key = self.inner.space.start_of_queues();
         let mut count = PAGE.0;
         loop {
             page.limit = i64::try_from(count).unwrap_or(i64::MAX);
@@ -245,5 +246,17 @@ impl Inspect for EtcdStore {
     /// There is nothing to prune: keys end with their leases.
     async fn prune(&self) -> Result<u64> {
         Ok(0)
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.inner.read_job(name).await?.0.parse(name)
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.inner.job_names(after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        self.inner.change_job(name, change).await
     }
 }

@@ -47,6 +47,24 @@ impl KeySpace {
         format!("{}!session/{lease:x}", self.0).into_bytes()
     }
 
+    /// The key of a job's record. The name is not encoded, so that keys and names have the same order.
+    pub(super) fn job(&self, name: &str) -> Vec<u8> {
+        format!("{}!job/{name}", self.0).into_bytes()
+    }
+
+    pub(super) fn jobs(&self) -> Keys {
+        Keys::beginning_with(&self.job(""))
+    }
+
+    pub(super) fn job_of(&self, key: &[u8]) -> Option<LockName> {
+        std::str::from_utf8(key.strip_prefix(self.job("").as_slice())?).ok()?.parse().ok()
+    }
+
+    /// A key before all queues, and behind all keys with `!`.
+    pub(super) fn start_of_queues(&self) -> Vec<u8> {
+        format!("{}#", self.0).into_bytes()
+    }
+
     /// The keys of a lock's queue.
     pub(super) fn queue(&self, name: &LockName) -> Keys {
         Keys::beginning_with(format!("{}{}/", self.0, encode_name(name)).as_bytes())

@@ -148,6 +148,9 @@ impl StoreError for HttpError {
             Self::Refused(problem) if problem.detail.contains("unknown field `waiter`") => {
                 "; it cannot remove a waiter: upgrade `cerrojo serve`"
             }
+            _ if self.is_unknown_path() => {
+                "; check the path in the URL, or upgrade `cerrojo serve`"
+            }
             _ => "",
         })
     }

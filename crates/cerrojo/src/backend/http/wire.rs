@@ -1,22 +1,19 @@
 //! What requests and answers hold. Unknown fields are ignored, so that a newer server may add some.
 
-use std::{fmt::Display, num::NonZeroU64, str::FromStr, time::Duration};
+use std::{num::NonZeroU64, time::Duration};
 
-use serde::{Deserialize, Deserializer, de::Error as _};
+use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
+pub(super) use crate::values::text::Text;
 use crate::{
     Activity, ErrorKind, HolderInfo, Identity, LockName, OwnerId, Share, StoreId, WaiterInfo,
 };
 
-/// A value that JSON has as a string.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Text<T>(pub(super) T);
-
-impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for Text<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        String::deserialize(from)?.parse().map(Self).map_err(D::Error::custom)
-    }
+/// A name in a query.
+pub(super) fn encoded(name: &LockName) -> PercentEncode<'_> {
+    utf8_percent_encode(name.as_str(), NON_ALPHANUMERIC)
 }
 
 #[derive(Debug, Deserialize)]

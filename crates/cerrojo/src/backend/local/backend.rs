@@ -21,11 +21,12 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    Activity, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo,
-    clock,
+    Activity, ErrorKind, HolderInfo, JobInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    WaiterInfo, clock,
     runtime::on_drop::OnDrop,
     spi::{
-        Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held, other_total,
+        Acquired, Backend, Break, Inspect, JobChange, JobChanged, Refusal, Request, no_downgrade,
+        not_held, other_total,
         terms::{Terms, lost_unless},
         waiters::keep_place,
     },
@@ -434,5 +435,25 @@ impl Inspect for Local {
 
     async fn prune(&self) -> Result<u64> {
         self.inner.call(Tables::prune).await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        let asked = name.clone();
+        self.inner.call(move |tables| tables.job(&asked)).await?.parse(name)
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        let after = after.map(LockName::to_string).unwrap_or_default();
+        self.inner.call(move |tables| tables.job_names(&after, limit)).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        let asked = name.clone();
+        let seen = self.inner.call(move |tables| tables.job(&asked)).await?;
+        let (name, (write, changed)) = (name.clone(), change.apply(name, &seen)?);
+        let Some(write) = write else { return Ok(Some(changed)) };
+        let is_written =
+            self.inner.call_of_holder(move |tables| tables.swap_job(&name, &seen, &write.text));
+        Ok(is_written.await?.then_some(changed))
     }
 }

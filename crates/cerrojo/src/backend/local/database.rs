@@ -137,11 +137,20 @@ impl Database {
             return refuse(batch, error);
         }
         let completions = batch.into_iter().filter_map(|job| self.run_job(job)).collect();
-        let committed = self.tables.commit().map_err(|error| {
+        let committed = self.commit().map_err(|error| {
             self.tables.roll_back();
             Arc::new(error)
         });
         (completions, committed)
+    }
+
+    /// SQLite cannot choose inside a transaction whether to sync its commit, so this syncs the log itself.
+    fn commit(&self) -> Outcome<()> {
+        self.tables.commit()?;
+        match self.tables.needs_sync() {
+            true => self.folder.sync_log().map_err(LocalError::NotSynced),
+            false => Ok(()),
+        }
     }
 
     /// After some errors SQLite rolls back the whole batch. Later jobs must not commit alone.

@@ -73,6 +73,8 @@ pub(super) enum LocalError {
     NoAnswer { limit: std::time::Duration, started: bool },
     #[error("the commit failed")]
     Commit(#[source] rusqlite::Error),
+    #[error("the commit could not be synced to the disk")]
+    NotSynced(#[source] std::io::Error),
     #[error("a database call failed")]
     Sql(#[from] rusqlite::Error),
     #[error("a record cannot be read: {0}")]
@@ -132,7 +134,9 @@ impl LocalError {
             }
             Self::Batch(error) => error.kind(),
             Self::NoAnswer { started, .. } if !started => ErrorKind::Unavailable,
-            Self::NoAnswer { .. } | Self::WorkerEnded => ErrorKind::Indeterminate,
+            Self::NoAnswer { .. } | Self::WorkerEnded | Self::NotSynced(_) => {
+                ErrorKind::Indeterminate
+            }
             Self::Sql(error) => kind_of(error, ErrorKind::Unavailable),
             Self::Commit(error) => kind_of(error, ErrorKind::Indeterminate),
         }

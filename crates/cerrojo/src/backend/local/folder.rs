@@ -141,6 +141,11 @@ impl Folder {
         fs::metadata(self.0.join(LOG)).map_or(0, |metadata| metadata.len())
     }
 
+    /// Makes all commits durable. Those that have left the write-ahead log were synced by their checkpoint.
+    pub(super) fn sync_log(&self) -> std::io::Result<()> {
+        OpenOptions::new().write(true).open(self.0.join(LOG))?.sync_data()
+    }
+
     /// Reserves as much space for the write-ahead log as possible. SQLite has no locks on that file, so it may be
     /// opened.
     fn reserve_log(&self) {

@@ -3,6 +3,7 @@
 mod batch;
 mod grants;
 mod inspect;
+mod jobs;
 mod leases;
 mod open;
 mod order;

@@ -1,4 +1,4 @@
-//! The holders and waiters of the memory store. Each method is one atomic step.
+//! The holders, waiters and jobs of the memory store. Each method is one atomic step.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,7 +17,10 @@ use crate::{
     WaiterInfo,
     clock::Instant,
     runtime::scheduling::evict_lifo_slot,
-    spi::{Admission, Break, Load, Request, no_downgrade, not_held, other_total},
+    spi::{
+        Admission, Break, JobChange, JobChanged, JobRecord, Load, Request, no_downgrade, not_held,
+        other_total,
+    },
 };
 
 #[derive(Debug, Default)]
@@ -26,6 +29,7 @@ pub(super) struct Tables {
     /// The leases of each name, the earliest first.
     held: BTreeMap<LockName, Vec<LeaseRow>>,
     waiting: BTreeMap<LockName, VecDeque<Waiter>>,
+    jobs: BTreeMap<LockName, JobRecord>,
 }
 
 #[derive(Clone, Debug)]
@@ -317,6 +321,24 @@ impl Tables {
             !rows.is_empty()
         });
         u64::try_from(removed).unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn job(&self, name: &LockName) -> JobRecord {
+        self.jobs.get(name).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn job_names(&self, after: Option<&LockName>, limit: usize) -> Vec<LockName> {
+        self.jobs.keys().filter(|name| Some(*name) > after).take(limit).cloned().collect()
+    }
+
+    pub(super) fn change_job(&mut self, name: &LockName, change: &JobChange) -> Result<JobChanged> {
+        let (write, changed) = change.apply(name, &self.job(name))?;
+        match write {
+            Some(write) if write.text.is_empty() => drop(self.jobs.remove(name)),
+            Some(write) => self.jobs.entry(name.clone()).or_default().text = write.text,
+            None => {}
+        }
+        Ok(changed)
     }
 }
 

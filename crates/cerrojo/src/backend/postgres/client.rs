@@ -1,6 +1,9 @@
 //! The state that all clones and leases of a store share, and the calls that they make.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use super::{
     batch::{Answer, Call, Granted, Operation},
@@ -59,6 +62,8 @@ pub(super) struct PgClient {
     pub(super) waiters: Arc<Waiters>,
     pub(super) listener: Listener,
     pub(super) call_limit: Duration,
+    /// Whether the tables are known to keep the records of jobs.
+    pub(super) has_jobs: AtomicBool,
 }
 
 impl PgClient {
@@ -72,6 +77,7 @@ impl PgClient {
             workers,
             waiters,
             call_limit: config.call_limit,
+            has_jobs: AtomicBool::default(),
         }
     }
 

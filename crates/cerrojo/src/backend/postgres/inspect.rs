@@ -1,6 +1,6 @@
-//! The calls that are not batched: listing, describing, breaking and pruning locks.
+//! The calls that are not batched: listing, describing, breaking and pruning locks, and the records of jobs.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use super::{
     backend::Postgres,
@@ -11,11 +11,11 @@ use super::{
     sweep,
 };
 use crate::{
-    Activity, HolderInfo, LockName, OwnerId, Result, WaiterInfo,
+    Activity, HolderInfo, JobInfo, LockName, OwnerId, Result, UtcTime, WaiterInfo,
     clock::{self, Instant},
     net::error::At,
     runtime::backoff::Backoff,
-    spi::{Break, Inspect, note},
+    spi::{Break, Inspect, JobChange, JobChanged, JobRecord, note},
 };
 
 /// How many rows one step of pruning looks at.
@@ -65,6 +65,22 @@ impl Inspect for Postgres {
     async fn prune(&self) -> Result<u64> {
         self.inner.prune().await.at(&self.inner.endpoint)
     }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.inner.job(name).await.at(&self.inner.endpoint)?.parse(name)
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.inner.job_names(after, limit).await.at(&self.inner.endpoint)
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        let seen = self.inner.job(name).await.at(&self.inner.endpoint)?;
+        let (write, changed) = change.apply(name, &seen)?;
+        let Some(write) = write else { return Ok(Some(changed)) };
+        let is_written = self.inner.swap_job(name, &seen.text, &write.text).await;
+        Ok(is_written.at(&self.inner.endpoint)?.then_some(changed))
+    }
 }
 
 fn waiter_of(row: &tokio_postgres::Row) -> Result<WaiterInfo, PgError> {
@@ -82,6 +98,10 @@ fn text(text: &str) -> Value {
 
 fn number(limit: usize) -> Value {
     Value::Number(i64::try_from(limit).unwrap_or(i64::MAX))
+}
+
+fn only(mut rows: Vec<tokio_postgres::Row>) -> Result<tokio_postgres::Row, PgError> {
+    Ok(rows.pop().ok_or_else(|| CallError::Answer("nothing".to_owned()))?)
 }
 
 impl PgClient {
@@ -138,11 +158,7 @@ impl PgClient {
         if !self.has_function(function).await? {
             return Err(PgError::TooOld(what));
         }
-        let rows = self.rows(function, parameters).await?;
-        rows.first()
-            .ok_or_else(|| CallError::Answer("nothing".to_owned()))?
-            .try_get(0)
-            .map_err(PgError::Call)
+        only(self.rows(function, parameters).await?)?.try_get(0).map_err(PgError::Call)
     }
 
     async fn break_waiter(&self, name: &LockName, id: &str) -> Result<Option<WaiterInfo>, PgError> {
@@ -209,6 +225,44 @@ impl PgClient {
                 None => return Ok(removed),
             }
         }
+    }
+}
+
+impl PgClient {
+    /// Calls a function of `sql/jobs.sql`.
+    async fn job_rows(
+        &self,
+        function: &str,
+        parameters: Vec<Value>,
+    ) -> Result<Vec<tokio_postgres::Row>, PgError> {
+        if !self.has_jobs.load(Ordering::Relaxed) && !self.has_function(function).await? {
+            return Err(PgError::TooOld("to record the runs of jobs"));
+        }
+        self.has_jobs.store(true, Ordering::Relaxed);
+        self.rows(function, parameters).await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobRecord, PgError> {
+        let row = only(self.job_rows("job_read", vec![text(name.as_str())]).await?)?;
+        let now_ms: i64 = row.try_get("now_ms").map_err(PgError::Call)?;
+        let store_time = u64::try_from(now_ms).ok().map(UtcTime::from_millis);
+        Ok(JobRecord { text: row.try_get("runs").map_err(PgError::Call)?, store_time })
+    }
+
+    async fn job_names(
+        &self,
+        after: Option<&LockName>,
+        limit: usize,
+    ) -> Result<Vec<LockName>, PgError> {
+        let after = text(after.map_or("", LockName::as_str));
+        let rows = self.job_rows("job_names", vec![after, number(limit)]).await?;
+        Ok(rows.iter().filter_map(|row| row.try_get::<_, &str>(0).ok()?.parse().ok()).collect())
+    }
+
+    /// False: the record is not as it was `seen`.
+    async fn swap_job(&self, name: &LockName, seen: &str, new: &str) -> Result<bool, PgError> {
+        let rows = self.job_rows("job_swap", [name.as_str(), seen, new].map(text).into()).await?;
+        only(rows)?.try_get(0).map_err(PgError::Call)
     }
 }
 
@@ -336,8 +390,7 @@ impl PgClient {
             Err(error) if error.is_lock_timeout() => return Ok(Vec::new()),
             rows => rows?,
         };
-        let row = rows.first().ok_or_else(|| CallError::Answer("nothing".to_owned()))?;
-        let mut broken: Vec<i64> = row.try_get("broken").map_err(PgError::Call)?;
+        let mut broken: Vec<i64> = only(rows)?.try_get("broken").map_err(PgError::Call)?;
         broken.sort_unstable();
         Ok(broken)
     }

@@ -17,7 +17,7 @@ use super::{
 use crate::{Result, clock::Instant, net::error::StoreError, values::sql::Names};
 
 /// The SQL files, in the order in which they are applied.
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     include_str!("sql/tables.sql"),
     include_str!("sql/life.sql"),
     include_str!("sql/steps.sql"),
@@ -31,6 +31,7 @@ const FILES: [&str; 14] = [
     include_str!("sql/holders.sql"),
     include_str!("sql/queue.sql"),
     include_str!("sql/prune.sql"),
+    include_str!("sql/jobs.sql"),
     include_str!("sql/done.sql"),
 ];
 const GRANT: &str = include_str!("sql/grant.sql");

@@ -13,11 +13,12 @@ use super::{
     timing::millis,
 };
 use crate::{
-    Activity, HolderInfo, LockName, NoToken, OwnerId, Result, Share, Ttl, WaiterInfo,
+    Activity, HolderInfo, JobInfo, LockName, NoToken, OwnerId, Result, Share, Ttl, WaiterInfo,
     clock::Instant,
     net::error::{At, StoreError},
     spi::{
-        Acquired, Backend, Break, Inspect, Lease, Refusal, Request, other_total,
+        Acquired, Backend, Break, Inspect, JobChange, JobChanged, Lease, Refusal, Request,
+        other_total,
         terms::{Terms, lost_unless, methods_from_terms},
         waiters::HandOver,
     },
@@ -379,5 +380,17 @@ impl Inspect for Redis {
     /// There is never anything to remove: all that a lock leaves has an expiry.
     async fn prune(&self) -> Result<u64> {
         Ok(0)
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.inner.job(name).await
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.inner.job_names(after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        self.inner.change_job(name, change).await
     }
 }

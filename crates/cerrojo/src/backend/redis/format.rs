@@ -102,6 +102,9 @@ fn split_share(details: &str) -> (Share, &str) {
     split.unwrap_or((Share::Exclusive, details))
 }
 
+/// The end of the key of a job's record.
+const JOB: &str = ":job";
+
 /// The keys of one lock: all in one slot of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Keys {
@@ -144,6 +147,12 @@ impl Keys {
         [lock, queue]
     }
 
+    /// The record of the job with this lock, and the lock.
+    pub(crate) fn job(&self) -> [String; 2] {
+        let [lock, queue] = self.first_two();
+        [[queue.trim_end_matches(":line"), JOB].concat(), lock.to_owned()]
+    }
+
     /// For scripts that do not need the queue. The other keys may be on another node while a slot moves.
     pub(crate) fn lock(&self) -> [&str; 1] {
         let [lock, ..] = self.all();
@@ -171,12 +180,31 @@ fn unbraced(text: &str) -> Option<String> {
     Some(text.strip_prefix('{')?.strip_suffix('}')?.to_owned())
 }
 
-/// The pattern of the keys of all locks, for SCAN.
-pub(crate) fn pattern(format: Format, space: &str) -> String {
-    match format.is_foreign() {
+/// The keys that a SCAN looks for.
+#[derive(Clone, Debug)]
+pub(crate) struct Pattern {
+    pub(super) glob: String,
+    pub(super) of_type: &'static str,
+}
+
+/// The keys of all locks.
+pub(crate) fn pattern(format: Format, space: &str) -> Pattern {
+    let glob = match format.is_foreign() {
         true => format!("{}*", escape_glob(format.prefix())),
         false => format!("{}:*}}", escape_glob(space)),
-    }
+    };
+    Pattern { glob, of_type: "string" }
+}
+
+/// The keys of the records of all jobs.
+pub(crate) fn job_pattern(space: &str) -> Pattern {
+    Pattern { glob: format!("{}:*}}{JOB}", escape_glob(space)), of_type: "hash" }
+}
+
+/// The name of the job with this key.
+pub(crate) fn job_of(format: Format, space: &str, key: &str) -> Option<LockName> {
+    let braced = key.strip_prefix(space)?.strip_prefix(':')?.strip_suffix(JOB)?;
+    unbraced(braced)?.strip_prefix(format.prefix())?.parse().ok()
 }
 
 fn escape_glob(text: &str) -> String {
@@ -357,8 +385,8 @@ mod tests {
 
     #[test]
     fn the_pattern_finds_locks_and_not_their_queues() {
-        assert_eq!(pattern(Format::Cerrojo, "a*b"), "a\\*b:*}");
-        assert_eq!(pattern(Format::RedLockNet, "x"), "redlock:*");
+        assert_eq!(pattern(Format::Cerrojo, "a*b").glob, "a\\*b:*}");
+        assert_eq!(pattern(Format::RedLockNet, "x").glob, "redlock:*");
         assert_eq!(name_of(Format::Cerrojo, "cerrojo", "cerrojo:{a}:line"), None);
     }
 

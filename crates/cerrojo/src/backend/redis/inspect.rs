@@ -11,7 +11,7 @@ use super::{
     answer::{self, Taken},
     cluster::masters,
     error::{CallError, RedisError},
-    format::{Format, LockState},
+    format::{Format, LockState, Pattern},
     link::{Link, Numbered},
     script::{self, Script},
 };
@@ -21,7 +21,7 @@ use crate::{Break, HolderInfo, LockName, spi::Inspect};
 const STEP: u32 = 1_000;
 
 /// The keys that match `pattern`, in no order; those that come or go meanwhile may be missing or there.
-pub(crate) async fn keys(link: &Arc<Link>, pattern: &str) -> Result<Vec<String>, RedisError> {
+pub(crate) async fn keys(link: &Arc<Link>, pattern: &Pattern) -> Result<Vec<String>, RedisError> {
     if !link.is_cluster() {
         let mut on = link.connection_within(link.limit()).await?;
         return keys_on(link, &mut on, pattern).await;
@@ -38,7 +38,11 @@ pub(crate) async fn keys(link: &Arc<Link>, pattern: &str) -> Result<Vec<String>,
 }
 
 /// The keys of one server that match `pattern`.
-async fn keys_on(link: &Link, on: &mut Numbered, pattern: &str) -> Result<Vec<String>, RedisError> {
+async fn keys_on(
+    link: &Link,
+    on: &mut Numbered,
+    pattern: &Pattern,
+) -> Result<Vec<String>, RedisError> {
     let (mut keys, mut cursor) = (Vec::new(), 0);
     loop {
         let answer = link.ask_on(on, link.limit(), &step(cursor, pattern)).await?;
@@ -53,13 +57,19 @@ async fn keys_on(link: &Link, on: &mut Numbered, pattern: &str) -> Result<Vec<St
     }
 }
 
-fn odd(error: impl std::fmt::Display) -> RedisError {
+pub(crate) fn odd(error: impl std::fmt::Display) -> RedisError {
     CallError::Answer(error.to_string()).into()
 }
 
-fn step(cursor: u64, pattern: &str) -> Cmd {
+fn step(cursor: u64, pattern: &Pattern) -> Cmd {
     let mut scan = redis::cmd("SCAN");
-    scan.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(STEP).arg("TYPE").arg("string");
+    scan.arg(cursor)
+        .arg("MATCH")
+        .arg(&pattern.glob)
+        .arg("COUNT")
+        .arg(STEP)
+        .arg("TYPE")
+        .arg(pattern.of_type);
     scan
 }
 

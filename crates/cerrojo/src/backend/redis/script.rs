@@ -35,6 +35,8 @@ script!(REMOVE_WAITER, "value", "queue", "shares", "hand_over", "remove_waiter")
 script!(DETAILS, "value", "queue", "shares", "details");
 script!(WAITERS, "value", "queue", "waiters");
 script!(HOLDER, "value", "queue", "shares", "holder");
+script!(READ_JOB, "value", "job", "read_job");
+script!(SWAP_JOB, "deadline", "value", "job", "swap_job");
 pub(super) static BATCH: LazyLock<Script> =
     LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/batch.lua")));
 

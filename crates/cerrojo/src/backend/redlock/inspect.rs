@@ -18,16 +18,16 @@ use super::{
     script,
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, Identity, LockName, Result, Share, WaiterInfo,
+    Error, ErrorKind, HolderInfo, Identity, JobInfo, LockName, Result, Share, WaiterInfo,
     backend::redis::{
         error::RedisError,
-        format::{self, LockState},
+        format::{self, LockState, Pattern},
         inspect::{self, Breaking},
         script as single,
     },
     clock::Instant,
     net::error::StoreError,
-    spi::{Break, Inspect},
+    spi::{Break, Inspect, JobChange, JobChanged},
 };
 
 /// A larger difference between the nodes' clocks is logged.
@@ -96,7 +96,7 @@ impl RedlockClient {
     /// The answers of the nodes. Without a majority of them, fails with this kind.
     ///
     /// A majority of answers that are `alike` tells what has a majority, so a node that hangs is not awaited then.
-    async fn receive<T: Send + 'static>(
+    pub(super) async fn receive<T: Send + 'static>(
         &self,
         mut asked: NodeCalls<Result<T, RedisError>>,
         kind: ErrorKind,
@@ -117,6 +117,27 @@ impl RedlockClient {
             return Err(too_many_failed(kind, &failures));
         }
         Ok(seen)
+    }
+
+    /// The matching keys of all nodes that answer, which must be a majority.
+    pub(super) async fn scan(&self, pattern: &Pattern) -> Result<Vec<String>> {
+        let mut asked = self.ask_all(|node| {
+            let pattern = pattern.clone();
+            async move { node.names(&pattern).await }
+        });
+        let (mut keys, mut failures) = (Vec::new(), Vec::new());
+        until_decided(&mut asked, |_, answer| {
+            match answer {
+                Ok(found) => keys.extend(found),
+                Err(error) => failures.push(error),
+            }
+            false
+        })
+        .await;
+        if self.nodes.len() - failures.len() < self.count().quorum() {
+            return Err(too_many_failed(ErrorKind::Unavailable, &failures));
+        }
+        Ok(keys)
     }
 
     /// The earliest first.
@@ -284,25 +305,11 @@ impl Inspect for Redlock {
     /// Walks through all keys of all nodes.
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
         let inner = &self.inner;
-        let pattern = format::pattern(inner.format, &inner.space);
-        let mut asked = inner.ask_all(|node| {
-            let pattern = pattern.clone();
-            async move { node.names(&pattern).await }
-        });
-        let (mut names, mut failures) = (BTreeSet::new(), Vec::new());
-        until_decided(&mut asked, |_, answer| {
-            match answer {
-                Ok(keys) => names.extend(
-                    keys.iter().filter_map(|key| format::name_of(inner.format, &inner.space, key)),
-                ),
-                Err(error) => failures.push(error),
-            }
-            false
-        })
-        .await;
-        if inner.nodes.len() - failures.len() < inner.count().quorum() {
-            return Err(too_many_failed(ErrorKind::Unavailable, &failures));
-        }
+        let keys = inner.scan(&format::pattern(inner.format, &inner.space)).await?;
+        let names = keys
+            .iter()
+            .filter_map(|key| format::name_of(inner.format, &inner.space, key))
+            .collect();
         inspect::holders(self, names, after, limit).await
     }
 
@@ -359,5 +366,17 @@ impl Inspect for Redlock {
     /// There is never anything to remove: all that a lock leaves has an expiry.
     async fn prune(&self) -> Result<u64> {
         Ok(0)
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        self.inner.job(name).await
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        self.inner.job_names(after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        self.inner.change_job(name, change).await
     }
 }

@@ -17,7 +17,7 @@ use crate::{
         answer::{self, Answer, Denial, Downgraded, Released, Renewed},
         batch::{BatchCall, Operation},
         error::{CallError, RedisError},
-        format::{Keys, LockState},
+        format::{Keys, LockState, Pattern},
         inspect::{self, TRIES},
         link::{Exchange, Link, Numbered},
         script::{self as single, Script},
@@ -343,7 +343,7 @@ impl Node {
         answer::of_waiters(self.link.run_within(limit, &single::WAITERS, call).await?)
     }
 
-    pub(super) async fn names(&self, pattern: &str) -> Result<Vec<String>, RedisError> {
+    pub(super) async fn names(&self, pattern: &Pattern) -> Result<Vec<String>, RedisError> {
         inspect::keys(&self.link, pattern).await
     }
 

@@ -67,3 +67,11 @@ pub(super) static BATCH: LazyLock<Script> =
 
 pub(super) static MARK: LazyLock<Script> =
     LazyLock::new(|| Script::new(include_str!("lua/mark.lua")));
+
+pub(super) static WRITE_JOB: LazyLock<Script> = LazyLock::new(|| {
+    Script::joined(&[
+        include_str!("../redis/lua/value.lua"),
+        include_str!("../redis/lua/job.lua"),
+        include_str!("lua/write_job.lua"),
+    ])
+});

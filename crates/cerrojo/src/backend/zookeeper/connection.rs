@@ -269,6 +269,37 @@ impl Connection {
         self.answer(async { Ok(found(unless_there(Some(made)).await)?.is_some()) }).await
     }
 
+    /// Makes a node that stays. False: it exists already, or the node above it does not.
+    pub(super) async fn create_new(
+        &self,
+        tree: &Tree,
+        path: &str,
+        content: &[u8],
+    ) -> Result<bool, ZkError> {
+        let made = self.client.create(path, content, &tree.options(CreateMode::Persistent));
+        match self.answer(made).await {
+            Err(ZkError::Call(Driver::NodeExists | Driver::NoNode)) => Ok(false),
+            made => made.map(|_| true),
+        }
+    }
+
+    /// Empties the node `touched`, and then reads `path`, in one round trip. `None`: there is no node to touch.
+    pub(super) async fn touch_and_read(
+        &self,
+        touched: &str,
+        path: &str,
+    ) -> Result<Option<(Stat, Option<Content>)>, ZkError> {
+        let ask = || {
+            let (stat, content) =
+                (self.client.set_data(touched, &[], None), self.client.get_data(path));
+            async {
+                let (stat, content) = tokio::join!(stat, content);
+                Ok(found(stat)?.zip(Some(found(content)?)))
+            }
+        };
+        self.answer_with_retries(ask).await
+    }
+
     /// Makes the node and all above it.
     pub(super) async fn create_all(&self, tree: &Tree, path: &str) -> Result<(), ZkError> {
         let options = tree.options(CreateMode::Persistent);

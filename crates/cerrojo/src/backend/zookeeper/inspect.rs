@@ -8,13 +8,14 @@ use super::{
     backend::ZooKeeperStore,
     connection::{Connection, Content},
     error::{CallError, ZkError},
+    jobs,
     notes::{self, read_downgrade, share_of},
     queue::{Queue, owner_of},
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Share, WaiterInfo,
+    HolderInfo, JobInfo, LockName, OwnerId, Result, Share, WaiterInfo,
     sessions::decode_name,
-    spi::{Break, Inspect, note::Note},
+    spi::{Break, Inspect, JobChange, JobChanged, note::Note},
 };
 
 /// How many locks or entries are read or broken at a time.
@@ -374,5 +375,17 @@ impl Inspect for ZooKeeperStore {
             return Ok(0);
         }
         self.ask(|connection| async move { self.remove_empty(&connection).await }).await
+    }
+
+    async fn job(&self, name: &LockName) -> Result<JobInfo> {
+        jobs::read(self, name).await?.parse(name)
+    }
+
+    async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
+        jobs::names(self, after, limit).await
+    }
+
+    async fn change_job(&self, name: &LockName, change: &JobChange) -> Result<Option<JobChanged>> {
+        jobs::change(self, name, change).await
     }
 }

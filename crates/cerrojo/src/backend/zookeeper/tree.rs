@@ -49,6 +49,15 @@ impl Tree {
         format!("{}/{STORE}", self.root)
     }
 
+    /// The node that the records of jobs are in.
+    pub(super) fn jobs(&self) -> String {
+        format!("{}/!jobs", self.root)
+    }
+
+    pub(super) fn job(&self, name: &LockName) -> String {
+        format!("{}/{}", self.jobs(), encode_name(name))
+    }
+
     pub(super) fn highest(&self) -> u64 {
         self.highest.load(Ordering::Acquire)
     }

@@ -124,7 +124,7 @@ pub(super) async fn an_owner_that_was_released_never_asks_again<H: Harness>(
                 released.insert(owner);
             }
             Call::Acquire => check!(!released.contains(&owner), "{owner:?} asks after its release"),
-            Call::Renew | Call::Resume => {}
+            Call::Renew | Call::Resume | Call::ReadJob | Call::ChangeJob => {}
         }
     }
     check!(released.len() >= 6, "only {} owners were released", released.len());

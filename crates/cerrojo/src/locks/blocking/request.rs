@@ -71,7 +71,7 @@ impl<G: LockGuard> Locker<G> {
     }
 }
 
-fn of_this_thread() -> Arguments {
+pub(super) fn of_this_thread() -> Arguments {
     Arguments { caller: Some(Box::new(Caller::this_thread())), ..Arguments::default() }
 }
 

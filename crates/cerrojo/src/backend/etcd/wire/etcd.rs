@@ -35,6 +35,8 @@ pub struct RangeRequest {
     pub sort_order: i32,
     #[prost(enumeration = "range_request::SortTarget", tag = "6")]
     pub sort_target: i32,
+    #[prost(bool, tag = "8")]
+    pub keys_only: bool,
     #[prost(int64, tag = "12")]
     pub min_create_revision: i64,
     #[prost(int64, tag = "13")]

@@ -42,6 +42,8 @@ pub(crate) struct Effects {
     pub(crate) wakes: Vec<Wake>,
     /// Processes that were found to be gone: their sockets go too.
     pub(crate) gone: Vec<PeerId>,
+    /// Whether the write-ahead log is to be synced.
+    pub(super) needs_sync: bool,
 }
 
 impl Tables {

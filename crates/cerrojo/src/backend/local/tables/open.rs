@@ -19,7 +19,7 @@ pub(super) const APPLICATION_ID: i64 = 0x4345_5252;
 /// The schema version. It stays 1, because a higher number would lock 0.1.0 (9c80fe4) programs out during an update.
 const SCHEMA: i64 = 1;
 /// Later additions to the schema: the name, the query that finds it, and the statement that creates it.
-const ADDED: [(&str, &str, &str); 4] = [
+const ADDED: [(&str, &str, &str); 5] = [
     (
         "lease_never_shorter",
         "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
@@ -40,6 +40,11 @@ const ADDED: [(&str, &str, &str); 4] = [
         "removed_waiter",
         "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
         include_str!("../sql/removals.sql"),
+    ),
+    (
+        "job",
+        "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
+        "CREATE TABLE job (name TEXT PRIMARY KEY, record TEXT NOT NULL) STRICT;",
     ),
 ];
 

@@ -19,7 +19,8 @@ DECLARE
         "cerrojo"."lock_sharing", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_revoke", "cerrojo"."lock_guard",
         "cerrojo"."lock_guard_share", "cerrojo"."lock_leases", "cerrojo"."lock_listing", "cerrojo"."lock_holders", "cerrojo"."lock_holder",
         "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune",
-        "cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe"';
+        "cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe",
+        "cerrojo"."lock_job_read", "cerrojo"."lock_job_names", "cerrojo"."lock_job_swap"';
     store_owner regrole := (SELECT p.proowner FROM pg_catalog.pg_proc p WHERE p.oid = '"cerrojo"."lock_release"'::regproc);
     added text;
     later record;
@@ -28,7 +29,8 @@ BEGIN
     -- and could not use new objects that belong to the administrator.
     FOR added IN
         SELECT 'TABLE ' || c.oid::regclass FROM pg_catalog.pg_class c
-        WHERE c.oid IN ('"cerrojo"."lock_share"'::regclass, '"cerrojo"."lock_life"'::regclass, '"cerrojo"."lock_turn"'::regclass)
+        WHERE c.oid IN ('"cerrojo"."lock_share"'::regclass, '"cerrojo"."lock_life"'::regclass, '"cerrojo"."lock_turn"'::regclass,
+                '"cerrojo"."lock_job_record"'::regclass)
             AND c.relowner <> store_owner AND (pg_get_userbyid(c.relowner) = current_user OR EXISTS (
                 SELECT FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) needed WHERE NOT has_table_privilege(store_owner, c.oid, needed)))
         UNION ALL
@@ -50,6 +52,7 @@ BEGIN
             ('"cerrojo"."lock_release"', '"cerrojo"."lock_give_back", "cerrojo"."lock_take_away", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters"'),
             ('"cerrojo"."lock_release"', '"cerrojo"."lock_sharing", "cerrojo"."lock_revoke", "cerrojo"."lock_leases", "cerrojo"."lock_listing"'),
             ('"cerrojo"."lock_release"', '"cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe"'),
+            ('"cerrojo"."lock_release"', '"cerrojo"."lock_job_read", "cerrojo"."lock_job_names", "cerrojo"."lock_job_swap"'),
             ('"cerrojo"."lock_guard"', '"cerrojo"."lock_guard_share"')) AS f (earlier, functions),
             pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
         WHERE p.oid = f.earlier::regproc AND a.grantee <> p.proowner

@@ -24,7 +24,7 @@ BEGIN
     FROM (VALUES
         ('"cerrojo"."lock"', 'waiting'), ('"cerrojo"."lock_waiter"', 'alive_until'), ('"cerrojo"."lock_share"', 'of_group'),
         ('"cerrojo"."lock_turn"', 'token'), ('"cerrojo"."lock_token"', 'last_value'), ('"cerrojo"."lock_store"', 'store_id'),
-        ('"cerrojo"."lock_life"', 'life'), ('"cerrojo"."lock_answer"', 'outcome')) AS ours (name, known_by)
+        ('"cerrojo"."lock_life"', 'life'), ('"cerrojo"."lock_answer"', 'outcome'), ('"cerrojo"."lock_job_record"', 'runs')) AS ours (name, known_by)
     JOIN pg_catalog.pg_class r ON r.oid = to_regclass(ours.name)
     WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid = r.oid AND a.attname = ours.known_by);
     IF FOUND THEN

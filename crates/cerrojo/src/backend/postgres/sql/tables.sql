@@ -1,7 +1,7 @@
 -- Schema 1 of a PostgreSQL store: the tables. All times are the server's.
 --
 -- Apply the files in this order, as the role that is to own the store: tables, life, steps, group, acquire, renew, release,
--- sharing, break, guard, holders, queue, prune, done; then grant for each role that is to use it. `cerrojo store init` does so in
+-- sharing, break, guard, holders, queue, prune, jobs, done; then grant for each role that is to use it. `cerrojo store init` does so in
 -- one transaction, and `cerrojo store init --print` shows the text with a schema and a table of your choice in place of "cerrojo"
 -- and "lock".
 
