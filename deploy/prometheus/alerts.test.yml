@@ -129,3 +129,38 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: cerrojo, instance: a, limit: waits }
             exp_annotations: { summary: a keeps refusing requests by its limit `waits`. }
+
+  - name: a job that runs every 20 minutes misses its second period, and one server has old values
+    interval: 1m
+    input_series:
+      - series: 'cerrojo_job_next_period_timestamp_seconds{job="cerrojo", instance="a", lock="report"}'
+        values: 1200x20 2400x39 4800x10
+      - series: 'cerrojo_job_next_period_timestamp_seconds{job="cerrojo", instance="b", lock="report"}'
+        values: 1200x70
+    alert_rule_test:
+      - { alertname: CerrojoJobMissed, eval_time: 49m }
+      - alertname: CerrojoJobMissed
+        eval_time: 52m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: cerrojo, lock: report }
+            exp_annotations: { summary: No machine has started `report` for a period that began over 10 minutes ago. }
+      - { alertname: CerrojoJobMissed, eval_time: 63m }
+
+  - name: a failure that a quick retry repairs does not alert; a lasting one does, and so does the loss of the record
+    interval: 1m
+    input_series:
+      - { series: 'cerrojo_job_failed{job="cerrojo", instance="a", lock="report"}', values: 1x2 0x6 1x10 }
+    alert_rule_test:
+      - { alertname: CerrojoJobFailed, eval_time: 2m }
+      - alertname: CerrojoJobFailed
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: cerrojo, lock: report }
+            exp_annotations: { summary: The last run of `report` failed or died. }
+      - { alertname: CerrojoJobGone, eval_time: 20m }
+      - alertname: CerrojoJobGone
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: cerrojo, lock: report }
+            exp_annotations: { summary: "No server reports `report` any more. Its record may be lost, damaged or forgotten." }
+      - { alertname: CerrojoJobGone, eval_time: 90m }

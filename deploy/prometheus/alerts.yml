@@ -93,3 +93,25 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps its old `{{ $labels.file }}` settings. Its next start may fail."
+
+      # All servers of one store report the same jobs.
+      - alert: CerrojoJobMissed
+        expr: time() - max by (job, lock) (cerrojo_job_next_period_timestamp_seconds{job="cerrojo"}) > 600
+        labels: { severity: warning }
+        annotations:
+          summary: "No machine has started `{{ $labels.lock }}` for a period that began over 10 minutes ago."
+
+      - alert: CerrojoJobFailed
+        expr: min by (job, lock) (cerrojo_job_failed{job="cerrojo"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last run of `{{ $labels.lock }}` failed or died."
+
+      # A job without a record cannot raise the two alerts above. This one ends by itself after an hour.
+      - alert: CerrojoJobGone
+        expr: max by (job, lock) (max_over_time(cerrojo_job_failed{job="cerrojo"}[1h])) unless max by (job, lock) (cerrojo_job_failed{job="cerrojo"})
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "No server reports `{{ $labels.lock }}` any more. Its record may be lost, damaged or forgotten."

@@ -10,8 +10,10 @@ mod caller;
 mod events;
 mod hold;
 mod inspect;
+mod jobs;
 mod json;
 mod lease;
+mod once;
 #[cfg(test)]
 mod openapi;
 
@@ -59,6 +61,12 @@ fn router(state: Arc<State>) -> Router {
         .route("/v1/locks", get(inspect::locks))
         .route("/v1/waiters", get(inspect::waiters))
         .route("/v1/events", get(events::events))
+        .route("/v1/once", post(once::once))
+        .route("/v1/start", post(jobs::start))
+        .route("/v1/finish", post(jobs::finish))
+        .route("/v1/job", get(jobs::job))
+        .route("/v1/jobs", get(jobs::jobs))
+        .route("/v1/forget", post(jobs::forget))
         .route("/v1/break", post(breaking::break_lock))
         .route("/v1/prune", post(breaking::prune))
         .route("/v1/info", get(inspect::info))

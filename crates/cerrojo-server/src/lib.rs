@@ -19,6 +19,7 @@ mod api;
 mod events;
 mod files;
 mod grants;
+mod job_meters;
 mod limits;
 mod listener;
 mod meters;

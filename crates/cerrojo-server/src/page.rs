@@ -18,6 +18,7 @@ const SCRIPT: &str = concat!(
     include_str!("page/requests.js"),
     include_str!("page/listing.js"),
     include_str!("page/table.js"),
+    include_str!("page/jobs.js"),
     include_str!("page/updates.js"),
     include_str!("page/search.js"),
     include_str!("page/breaking.js"),

@@ -55,6 +55,7 @@ impl Server {
             owners: Default::default(),
             renewals: Default::default(),
             events: Events::new(),
+            job_meters: Default::default(),
             prometheus,
             stopping: Default::default(),
             tasks: Default::default(),

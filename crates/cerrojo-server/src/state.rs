@@ -7,8 +7,8 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    access::Access, events::Events, grants::Grants, limits::Limiter, meters, owners::Owners,
-    renewals::Renewals, store::Store,
+    access::Access, events::Events, grants::Grants, job_meters::JobMeters, limits::Limiter, meters,
+    owners::Owners, renewals::Renewals, store::Store,
 };
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,6 +24,7 @@ pub(crate) struct State {
     pub(crate) owners: Owners,
     pub(crate) renewals: Renewals,
     pub(crate) events: Events,
+    pub(crate) job_meters: JobMeters,
     pub(crate) prometheus: PrometheusHandle,
     pub(crate) stopping: CancellationToken,
     /// The connections, and the work that must end before the server does.

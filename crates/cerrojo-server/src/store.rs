@@ -7,7 +7,8 @@ use std::{
 };
 
 use cerrojo::{
-    AnyLocker, HolderInfo, LockName, Options, OwnerId, Result, StoreId, clock, spi::CALL_LIMIT,
+    AnyLocker, HolderInfo, JobInfo, LockName, Options, OwnerId, Result, StoreId, clock,
+    spi::CALL_LIMIT,
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::watch;
@@ -77,27 +78,27 @@ impl Store {
         self.is_up.load(Ordering::Relaxed)
     }
 
-    /// The earliest holders of up to `limit` locks whose names start with `prefix`, from the first name after `after`.
-    pub(crate) async fn list(
+    /// Up to `limit` locks or jobs whose names start with `prefix`, from the first name after `after`.
+    pub(crate) async fn list<T: Listed>(
         &self,
         prefix: &str,
         after: Option<&LockName>,
         limit: usize,
-    ) -> Result<Vec<HolderInfo>> {
-        let (locker, mut holders) = (self.locker(), Vec::new());
+    ) -> Result<Vec<T>> {
+        let (locker, mut found) = (self.locker(), Vec::new());
         let mut after = after.filter(|after| after.as_str() >= prefix).cloned();
         // A listing starts after a name, and all names with a prefix come right after the prefix itself.
         if after.is_none() && !prefix.is_empty() {
-            holders.extend(locker.holder(after.insert(prefix.parse()?)).await?);
+            found.extend(T::one(&locker, after.insert(prefix.parse()?)).await?);
         }
         let has_prefix = |name: &LockName| name.as_str().starts_with(prefix);
-        while holders.len() < limit && after.as_ref().is_none_or(has_prefix) {
-            let page = locker.list(after.as_ref(), PAGE.min(limit - holders.len())).await?;
+        while found.len() < limit && after.as_ref().is_none_or(has_prefix) {
+            let page = T::page(&locker, after.as_ref(), PAGE.min(limit - found.len())).await?;
             let Some(last) = page.last() else { break };
-            after = Some(last.name.clone());
-            holders.extend(page.into_iter().filter(|holder| has_prefix(&holder.name)));
+            after = Some(last.name().clone());
+            found.extend(page.into_iter().filter(|one| has_prefix(one.name())));
         }
-        Ok(holders)
+        Ok(found)
     }
 
     pub(crate) async fn check_forever(&self) {
@@ -134,6 +135,41 @@ impl Store {
         self.locker.send_replace(locker);
         *self.address.lock() = address;
         Ok(())
+    }
+}
+
+/// What a store lists by name: the earliest holder of a lock, or a job.
+pub(crate) trait Listed: Sized {
+    fn name(&self) -> &LockName;
+    async fn one(locker: &AnyLocker, name: &LockName) -> Result<Option<Self>>;
+    async fn page(locker: &AnyLocker, after: Option<&LockName>, limit: usize) -> Result<Vec<Self>>;
+}
+
+impl Listed for HolderInfo {
+    fn name(&self) -> &LockName {
+        &self.name
+    }
+
+    async fn one(locker: &AnyLocker, name: &LockName) -> Result<Option<Self>> {
+        locker.holder(name).await
+    }
+
+    async fn page(locker: &AnyLocker, after: Option<&LockName>, limit: usize) -> Result<Vec<Self>> {
+        locker.list(after, limit).await
+    }
+}
+
+impl Listed for JobInfo {
+    fn name(&self) -> &LockName {
+        &self.name
+    }
+
+    async fn one(locker: &AnyLocker, name: &LockName) -> Result<Option<Self>> {
+        Ok(Some(locker.job(name).await?).filter(|job| !job.runs.is_empty()))
+    }
+
+    async fn page(locker: &AnyLocker, after: Option<&LockName>, limit: usize) -> Result<Vec<Self>> {
+        locker.jobs(after, limit).await
     }
 }
 
@@ -253,11 +289,11 @@ impl Listing {
     }
 }
 
-/// Keeps `limit` locks. Returns the last name that is kept, if there were more.
-pub(crate) fn cut(earliest: &mut Vec<HolderInfo>, limit: usize) -> Option<LockName> {
-    let has_more = earliest.len() > limit;
-    earliest.truncate(limit);
-    earliest.last().filter(|_| has_more).map(|last| last.name.clone())
+/// Keeps `limit` names. Returns the last name that is kept, if there were more.
+pub(crate) fn cut(found: &mut Vec<impl Listed>, limit: usize) -> Option<LockName> {
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    found.last().filter(|_| has_more).map(|last| last.name().clone())
 }
 
 async fn holders_of(locker: AnyLocker, earliest: HolderInfo) -> Result<Vec<HolderInfo>> {

@@ -1,4 +1,4 @@
-//! `POST /v1/acquire`, and the acquisition that it shares with `hold`.
+//! `POST /v1/acquire`, and the acquisition that it shares with `hold` and `once`.
 //!
 //! An acquisition calls `acquire_for`. Unlike `acquire`, that has the client's identity, gets its own place in the store's queue,
 //! and starts no renewals. So the store orders the waiters of all servers and all direct clients.
@@ -60,19 +60,24 @@ pub(super) async fn acquire(
     Json(fields): Json<AcquireRequest>,
 ) -> Result<Later, Problem> {
     let acquisition = Acquisition::new(caller.clone(), fields).await?;
-    let answered = acquisition.start(|acquired, answer| hand_out(caller, acquired, answer));
+    let received = caller.report.received;
+    let grant = move |name: &LockName, terms: Terms| Grant::new(name, &terms, received);
+    let answered =
+        acquisition.start(move |acquired, answer| hand_out(caller, acquired, answer, grant));
     Ok(Later::new(async { answered.await.map(Json) }))
 }
 
-async fn hand_out(
+/// Answers with what `describe` makes of the lease, which its client renews from then on.
+pub(super) async fn hand_out<T>(
     caller: Caller,
     Acquired { name, origin, terms, lease, claim, lockers }: Acquired,
-    answer: Answer<Grant>,
+    answer: Answer<T>,
+    describe: impl FnOnce(&LockName, Terms) -> T,
 ) {
     let (state, is_in_session) = (Arc::clone(&caller.state), lease.is_in_session());
     let unkept = state.grants.put_lease(&name, KeptLease { lease, lockers });
     drop(claim);
-    let is_gone = answer.send(Ok(Grant::new(&name, &terms, caller.report.received))).is_err();
+    let is_gone = answer.send(Ok(describe(&name, terms))).is_err();
     // The request is answered, so the work below must not count as an open request.
     drop(caller);
     if is_gone && origin == OwnerOrigin::New {
@@ -158,6 +163,15 @@ impl Acquisition {
     pub(super) async fn new(caller: Caller, mut fields: AcquireRequest) -> Result<Self, Problem> {
         let short = short_of(&caller, &mut fields)?;
         let (request, origin) = request_of(&caller, fields)?;
+        Ok(Self { short, ..Self::of(caller, request, origin).await? })
+    }
+
+    /// An acquisition that stays open for its whole wait.
+    pub(super) async fn of(
+        caller: Caller,
+        request: Request,
+        origin: OwnerOrigin,
+    ) -> Result<Self, Problem> {
         let (state, name, owner) = (&caller.state, request.name(), request.owner());
         let replaces = state.owners.is_open(name, owner);
         let is_granted = state.grants.has(name, owner);
@@ -172,7 +186,7 @@ impl Acquisition {
             false => None,
         };
         let room = if is_known { None } else { Some(room(&caller).await?) };
-        Ok(Self { caller, request, origin, short, room, _waiting: waiting })
+        Ok(Self { caller, request, origin, short: None, room, _waiting: waiting })
     }
 
     /// Acquires in a task, which runs to its end. `granted` gets the lease, and sends the answer. Dropping the returned future
@@ -432,11 +446,7 @@ fn request_of(caller: &Caller, fields: AcquireRequest) -> Result<(Request, Owner
         Some(wait) if wait.is_zero() => cerrojo::Wait::No,
         Some(wait) => wait.into(),
     };
-    let identity = Identity {
-        host: values::shown("host", fields.host)?.or_else(|| Some(caller.address.to_string())),
-        pid: fields.pid.as_ref().map(values::pid).transpose()?,
-        label: values::shown("label", fields.label)?,
-    };
+    let identity = caller.identity(fields.host, fields.pid.as_ref(), fields.label)?;
     let request = Request::new(name, values::ttl(fields.ttl.as_ref())?);
     let share = values::share(fields.share.as_deref())?;
     caller.report.set_share(share);

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, ops::Deref, sync::Arc};
 
 use axum::{extract::FromRequestParts, http::request::Parts};
-use cerrojo::{HolderInfo, Instant, LockName, OwnerId, Share};
+use cerrojo::{HolderInfo, Identity, Instant, LockName, OwnerId, Share};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -17,9 +17,22 @@ use crate::{
 };
 
 /// Each request that may change something has a line in the log.
-const CHANGING: [&str; 9] =
-    ["acquire", "hold", "renew", "downgrade", "activity", "release", "cancel", "break", "prune"];
-const READING: [&str; 5] = ["lock", "locks", "waiters", "events", "info"];
+pub(super) const CHANGING: [&str; 13] = [
+    "acquire",
+    "hold",
+    "renew",
+    "downgrade",
+    "activity",
+    "release",
+    "cancel",
+    "break",
+    "prune",
+    "once",
+    "start",
+    "finish",
+    "forget",
+];
+const READING: [&str; 7] = ["lock", "locks", "waiters", "events", "info", "job", "jobs"];
 /// The outcome of a short request whose wait goes on. It has no line in the log.
 pub(super) const NOT_YET: &str = "waiting";
 
@@ -47,6 +60,20 @@ impl Caller {
         self.report.set_lock(&name);
         self.client.check(right, &name)?;
         Ok(name)
+    }
+
+    /// How other clients see this one.
+    pub(super) fn identity(
+        &self,
+        host: Option<String>,
+        pid: Option<&serde_json::Number>,
+        label: Option<String>,
+    ) -> Result<Identity, Problem> {
+        Ok(Identity {
+            host: values::shown("host", host)?.or_else(|| Some(self.address.to_string())),
+            pid: values::count("pid", pid)?,
+            label: values::shown("label", label)?,
+        })
     }
 
     /// Refuses a request for something new that would use a reserve.
@@ -154,8 +181,10 @@ impl Report {
 
     pub(super) fn purpose(&self) -> Purpose {
         match self.request {
-            "renew" | "downgrade" | "release" | "cancel" | "break" => Purpose::Keeping,
-            "acquire" | "hold" | "events" => Purpose::Asking,
+            "renew" | "downgrade" | "release" | "cancel" | "break" | "start" | "finish" => {
+                Purpose::Keeping
+            }
+            "acquire" | "hold" | "once" | "events" => Purpose::Asking,
             _ => Purpose::Looking,
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{extract, http::header::CONTENT_TYPE, response::IntoResponse};
-use cerrojo::{Error, ErrorKind, Ttl};
+use cerrojo::{Error, ErrorKind, LockName, Ttl};
 use serde::Serialize;
 
 use super::{
@@ -19,7 +19,7 @@ use crate::{
         values::{self, SILENCE_MAX},
     },
     state::State,
-    store::{self, Listing},
+    store::{self, Listed, Listing},
 };
 
 /// A page ends after the lock with which it has so many holders.
@@ -57,22 +57,30 @@ pub(super) async fn locks(
     caller: Caller,
     Query(query): Query<ListQuery>,
 ) -> Result<Json<Locks>, Problem> {
+    let (holders, last) = page(&caller, query).await?;
+    let page = Listing { holders, last }.completed(&caller.state.store, PAGE_HOLDERS);
+    let page = page.await.map_err(unread)?;
+    let locks = page.locks().filter_map(HeldLock::of).collect();
+    Ok(Json(Locks { locks, next: page.last.map(|last| last.to_string()) }))
+}
+
+/// One page of the locks or jobs that the client may see, and its last name if another page follows.
+pub(super) async fn page<T: Listed>(
+    caller: &Caller,
+    query: ListQuery,
+) -> Result<(Vec<T>, Option<LockName>), Problem> {
     caller.client.check_right(Right::Look)?;
     let (wanted, limit) = (values::prefix(query.prefix)?, values::limit(query.limit)?);
     let after = query.after.filter(|after| !after.is_empty());
     let after = after.map(|after| values::name("after", &after)).transpose()?;
     // One more than the limit tells whether there is a next page.
-    let mut holders = Vec::new();
+    let mut found = Vec::new();
     for prefix in caller.client.prefixes_within(&wanted) {
-        let room @ 1.. = limit + 1 - holders.len() else { break };
-        holders
-            .extend(caller.state.store.list(prefix, after.as_ref(), room).await.map_err(unread)?);
+        let room @ 1.. = limit + 1 - found.len() else { break };
+        found.extend(caller.state.store.list(prefix, after.as_ref(), room).await.map_err(unread)?);
     }
-    let last = store::cut(&mut holders, limit);
-    let page = Listing { holders, last }.completed(&caller.state.store, PAGE_HOLDERS);
-    let page = page.await.map_err(unread)?;
-    let locks = page.locks().filter_map(HeldLock::of).collect();
-    Ok(Json(Locks { locks, next: page.last.map(|last| last.to_string()) }))
+    let last = store::cut(&mut found, limit);
+    Ok((found, last))
 }
 
 /// List who waits for a lock
@@ -136,7 +144,9 @@ pub(super) async fn info(caller: Caller, _: Query<NoFields>) -> Json<Info> {
 
 pub(super) async fn metrics(caller: Caller) -> Result<impl IntoResponse, Problem> {
     caller.client.check_right(Right::Look)?;
-    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], caller.state.metrics()))
+    let (state, may_see) = (&caller.state, |name: &str| caller.client.may(Right::Look, name));
+    let of_jobs = state.job_meters.render(state.store.locker(), may_see).await;
+    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], state.metrics() + &of_jobs))
 }
 
 pub(super) async fn openapi() -> impl IntoResponse {

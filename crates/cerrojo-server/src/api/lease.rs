@@ -18,7 +18,11 @@ use crate::{
     state::State,
 };
 
-fn named(caller: &Caller, name: &str, owner: &str) -> Result<(LockName, OwnerId), Problem> {
+pub(super) fn named(
+    caller: &Caller,
+    name: &str,
+    owner: &str,
+) -> Result<(LockName, OwnerId), Problem> {
     let (name, owner) = (caller.lock(Right::Acquire, name)?, values::owner(owner)?);
     caller.report.set_holder(owner.short(), None);
     Ok((name, owner))

@@ -4,7 +4,9 @@
 use serde_json::{Value, json};
 use utoipa::OpenApi;
 
-use super::{acquire, breaking, events, hold, inspect, lease};
+use super::{
+    acquire, breaking, caller::CHANGING as POSTS, events, hold, inspect, jobs, lease, once,
+};
 use crate::protocol::{Details, values};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
@@ -36,6 +38,12 @@ const TTL_PATTERN: &str = concat!(
         events::events,
         breaking::break_lock,
         breaking::prune,
+        once::once,
+        jobs::start,
+        jobs::finish,
+        jobs::job,
+        jobs::jobs,
+        jobs::forget,
         inspect::info,
     ),
     components(schemas(Details))
@@ -48,11 +56,15 @@ const PROBLEMS: [(u16, &str, &[&str]); 12] = [
     (401, "`unauthenticated`: the credentials are missing or unknown.", &[]),
     (403, "`forbidden`: the client lacks the right.", &[]),
     (408, "`invalid`: the body came too slowly.", &POSTS),
-    (409, "`contended`: someone else has the lock.", &["acquire", "hold", "break"]),
+    (
+        409,
+        "`contended`: someone else has the lock.",
+        &["acquire", "hold", "break", "once", "start"],
+    ),
     (
         410,
         "`lost`: this owner does not hold the lock.",
-        &["renew", "downgrade", "activity", "release"],
+        &["renew", "downgrade", "activity", "release", "once", "start", "finish"],
     ),
     (413, "`invalid`: the body is too large.", &POSTS),
     (422, "`invalid`: a value is wrong.", &[]),
@@ -61,8 +73,6 @@ const PROBLEMS: [(u16, &str, &[&str]); 12] = [
     (503, "`unavailable`: nothing was done. Retry.", &[]),
     (504, "`indeterminate`: the request may have taken effect.", &POSTS),
 ];
-const POSTS: [&str; 9] =
-    ["acquire", "hold", "renew", "downgrade", "activity", "release", "cancel", "break", "prune"];
 
 fn document() -> Value {
     let mut document = serde_json::to_value(Api::openapi()).unwrap();
@@ -99,7 +109,7 @@ fn complete_operation(word: &str, operation: &mut Value) {
 
 fn complete_schemas(schemas: &mut Value) {
     schemas["Duration"]["oneOf"] = json!([
-        {"type": "string", "pattern": "^[0-9]+(ms|s|m|h)?$", "examples": ["30s"]},
+        {"type": "string", "pattern": "^[0-9]+(ms|s|m|h|d)?$", "examples": ["30s"]},
         {"type": "integer", "minimum": 0, "maximum": u32::MAX},
     ]);
     let given = |field: &str| json!({"required": [field], "properties": {field: {"not": {"type": "null"}}}});
@@ -114,6 +124,15 @@ fn complete_schemas(schemas: &mut Value) {
     let alone = [("answer_within", "owner"), ("resume", "answer_within")]
         .map(|(field, needed)| json!({"allOf": [given(field), {"not": given(needed)}]}));
     schemas["AcquireRequest"]["not"] = json!({"anyOf": alone});
+    for (request, choices) in [
+        ("OnceRequest", &["at", "per", "key"][..]),
+        ("StartRequest", &["period", "key"]),
+        ("ForgetRequest", &["all", "from", "key"]),
+    ] {
+        // Behind two negations, so that generated clients keep one plain type.
+        let one = choices.iter().map(|field| given(field)).collect::<Vec<_>>();
+        schemas[request]["not"] = json!({"not": {"oneOf": one}});
+    }
     // A holder has the fields of a free lock too.
     schemas["Lock"]["oneOf"][1]["properties"]["held"]["const"] = false.into();
     for (name, schema) in schemas.as_object_mut().unwrap() {
@@ -134,7 +153,7 @@ fn add_bounds(field: &str, schema: &mut Value) {
             "minLength": 1, "maxLength": longest, "pattern": pattern, "examples": ["report"],
         }),
         "prefix" | "after" | "awaits" => json!({"maxLength": longest, "pattern": pattern}),
-        "owner" => json!({"pattern": "^[0-9a-fA-F]{32}$"}),
+        "owner" | "store_id" => json!({"pattern": "^[0-9a-fA-F]{32}$"}),
         "share" => json!({"pattern": "^(exclusive|shared|[0-9]+/[0-9]+)$", "examples": ["2/4"]}),
         "version" => json!({"pattern": "^[0-9]+$"}),
         "holder" => json!({"not": {"const": ""}}),
@@ -146,6 +165,11 @@ fn add_bounds(field: &str, schema: &mut Value) {
         "ttl" => json!({
             "pattern": TTL_PATTERN, "minimum": 1, "maximum": cerrojo::Ttl::MAX.get().as_secs(),
         }),
+        "key" | "at" => json!({"not": {"const": ""}}),
+        "schedule" => json!({"maxLength": jobs::SCHEDULE_BYTES_MAX}),
+        "since" | "period" | "next_period" | "from" => {
+            json!({"examples": ["2027-01-02T02:30:00Z"]})
+        }
         "host" | "label" => json!({"maxLength": label}),
         _ => return,
     };

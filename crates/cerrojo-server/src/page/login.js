@@ -22,6 +22,7 @@ function askForBearer(reason) {
   setBearer("");
   byId("break").close();
   clearListing();
+  showJobs([]);
   showInfo(null);
   showLiveness();
   for (const id of ["problem", "outcome", "found"]) fill(byId(id));

@@ -11,7 +11,7 @@ function searchWords() {
 /** @type {(text: string) => string} */
 const caseless = (text) => text.normalize().toLowerCase();
 
-/** A few digits are part of many pids and owners, so those must match more closely. @type {(holder: Holder, words: string[]) => boolean} */
+/** A few digits are part of many pids and owners, so those must match more closely. @type {(holder: Identity & {name: string, owner: string}, words: string[]) => boolean} */
 function isFound({name, label, host, pid, owner}, words) {
   const text = caseless([name, label, host].join("\n"));
   const isOwner = (/** @type {string} */ word) => word.length >= OWNER_DIGITS_MIN && (owner.startsWith(word) || word.startsWith(owner));

@@ -24,6 +24,7 @@ async function keepListing(signal) {
     if (isListed && !isFollowing) {
       isFollowing = true;
       keepListingWaiters(signal);
+      keepListingJobs(signal);
       if (!state.isPaused) keepFollowing(() => change.abort(), signal);
     }
     if (isListed && state.isPaused) return;

@@ -143,6 +143,15 @@ impl Problem {
         self.0.kind
     }
 
+    /// Whether somebody has the lock, and the client may ask again.
+    pub(crate) fn is_taken(&self) -> bool {
+        self.kind() == Kind::Contended && self.0.removed.is_none()
+    }
+
+    pub(crate) fn detail(&self) -> &str {
+        &self.0.detail
+    }
+
     pub(crate) fn body(&self) -> String {
         serde_json::to_string(&self.0).unwrap_or_default()
     }

@@ -117,7 +117,7 @@ pub(crate) struct ListQuery {
     pub(crate) prefix: Option<String>,
     /// Only the names after this one: the `next` of the last answer.
     pub(crate) after: Option<String>,
-    /// At most so many locks. Default: 100.
+    /// At most so many names. Default: 100.
     #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
     pub(crate) limit: Option<u16>,
 }

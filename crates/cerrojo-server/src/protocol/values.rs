@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, fmt::Display, str::FromStr, time::Duration};
 
-use cerrojo::{Activity, Identity, LockName, OwnerId, Share, Ttl};
+use cerrojo::{Activity, Identity, LockName, Occasion, OwnerId, Share, Ttl, UtcTime};
 use serde::Deserialize;
 use serde_json::Number;
 
@@ -17,7 +17,7 @@ const EXACT_MAX: u64 = (1 << 53) - 1;
 /// No short request and no open answer is silent for longer. Proxies end what is idle for some seconds.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// `"500ms"`, `"30s"`, `"5m"`, `"2h"`, or a whole number of seconds.
+/// `"500ms"`, `"30s"`, `"5m"`, `"2h"`, `"7d"`, or a whole number of seconds.
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Duration))]
 #[serde(untagged, expecting = "expected a duration such as \"30s\", or a whole number of seconds")]
@@ -27,7 +27,7 @@ pub(crate) enum Length {
     Seconds(Number),
 }
 
-fn wrong(field: &str, why: impl Display) -> Problem {
+pub(crate) fn wrong(field: &str, why: impl Display) -> Problem {
     Problem::new(Kind::Invalid, format!("`{field}`: {why}"))
 }
 
@@ -92,8 +92,22 @@ fn whole<N: FromStr>(number: &Number) -> Option<N> {
     (number.as_f64()? + 0.0).to_string().parse().ok()
 }
 
-pub(crate) fn pid(number: &Number) -> Result<u32, Problem> {
-    whole(number).ok_or_else(|| wrong("pid", "it must be a whole number from 0 to 4294967295"))
+pub(crate) fn count(field: &str, number: Option<&Number>) -> Result<Option<u32>, Problem> {
+    let why = "it must be a whole number from 0 to 4294967295";
+    number.map(|number| whole(number).ok_or_else(|| wrong(field, why))).transpose()
+}
+
+pub(crate) fn exit_code(number: &Number) -> Result<i32, Problem> {
+    whole(number)
+        .ok_or_else(|| wrong("exit_code", "it must be a signed 32-bit integer; 0 is a success"))
+}
+
+/// An optional value that is given as a text, such as a time.
+pub(crate) fn parsed<T: FromStr<Err: Display>>(
+    field: &str,
+    text: Option<&str>,
+) -> Result<Option<T>, Problem> {
+    text.map(|text| text.parse().map_err(|why| wrong(field, why))).transpose()
 }
 
 pub(crate) fn activity(
@@ -122,6 +136,18 @@ pub(crate) fn duration(field: &str, length: &Length) -> Result<Duration, Problem
         }
         Length::Text(text) => cerrojo::parse_duration(text).map_err(|why| wrong(field, why)),
     }
+}
+
+/// A period far ahead would stop the schedule, and not every store has a clock to refuse it.
+pub(crate) fn check_not_ahead(field: &str, occasion: &Occasion) -> Result<(), Problem> {
+    let now = UtcTime::now();
+    if occasion.period() <= Some(now + Occasion::AHEAD_MAX) {
+        return Ok(());
+    }
+    let why = format!(
+        "the period is {occasion}, but the lock server's clock shows only {now}: set the wrong clock"
+    );
+    Err(wrong(field, why))
 }
 
 pub(crate) fn answer_within(length: &Length) -> Result<Duration, Problem> {
