@@ -5,8 +5,10 @@
 pub(crate) mod examples;
 mod fence;
 mod job;
+mod jobs;
 mod lead;
 mod lock;
+mod once;
 #[cfg(feature = "serve")]
 mod proxy;
 mod run;
@@ -38,8 +40,10 @@ pub(crate) use self::{
         FenceWaitArgs, LowerArgs, RecordsArgs, ReplaceArgs, WriteArgs,
     },
     job::JobArgs,
+    jobs::{JobsArgs, JobsCommand},
     lead::{LeadArgs, PAUSE_MIN},
     lock::{LockArgs, ShareArgs},
+    once::OnceArgs,
     run::{OnLost, RunArgs},
     scripts::{AcquireArgs, DowngradeArgs, ReleaseArgs, RenewArgs},
 };
@@ -78,6 +82,7 @@ pub(crate) enum Command {
     Release(ReleaseArgs),
     Ls(LsArgs),
     Show(ShowArgs),
+    Jobs(JobsArgs),
     Break(BreakArgs),
     #[command(subcommand)]
     Fence(FenceCommand),
@@ -118,7 +123,7 @@ pub(crate) struct LsArgs {
 #[derive(Clone, Debug)]
 struct Prefix(Option<LockName>);
 
-/// Show who holds a lock and who waits for it; exits with 1 when nobody holds it
+/// Show who holds a lock, who waits for it, and how its job last ran; exits with 1 when nobody holds it
 #[derive(Debug, clap::Args)]
 pub(crate) struct ShowArgs {
     /// The lock name

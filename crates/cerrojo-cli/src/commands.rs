@@ -5,6 +5,7 @@ pub(crate) mod break_lock;
 pub(crate) mod completions;
 pub(crate) mod downgrade;
 pub(crate) mod fence;
+pub(crate) mod jobs;
 pub(crate) mod lab;
 pub(crate) mod lead;
 pub(crate) mod ls;

@@ -14,7 +14,7 @@ pub(crate) enum Exit {
     Child(u8),
     /// The child, or the wait for the lock, was ended by a signal.
     Signal(i32),
-    /// The lock that was asked about is free.
+    /// The lock that was asked about is free, or the store lacks something else that was asked about.
     Free,
     /// The command line is wrong.
     Usage,
@@ -67,6 +67,11 @@ pub(crate) fn table() -> String {
 }
 
 impl Exit {
+    /// For a child that did not start.
+    pub(crate) fn of_spawn(error: &io::Error) -> Self {
+        if error.kind() == io::ErrorKind::NotFound { Self::NotFound } else { Self::NotExecutable }
+    }
+
     /// The code as the table shows it.
     pub(crate) fn label(self) -> String {
         match self {
@@ -82,24 +87,24 @@ impl Exit {
             }
             Self::Signal(_) => "the command was ended by signal N, or signal N ended the wait",
             Self::Free => {
-                "`show`, `break`: the lock is free, or has no such holder or waiter; `fence read`: there is no data"
+                "`show`, `break`: the lock is free, or has no such holder or waiter; `jobs runs`: no run; `jobs check`: no recent success; `fence read`: there is no data"
             }
             Self::Usage => "usage error",
             Self::Damaged => "`fence`: a file of the fence is damaged, or is not a fence file",
             Self::Store => {
-                "the store is invalid, unavailable or corrupt, or the outcome is unknown"
+                "the store is invalid, unavailable or corrupt, or refuses a job's period or key; or the outcome is unknown"
             }
             Self::System => "the operating system refused a resource that the program needs",
             Self::Stale => "`fence`: stale, a greater token has been admitted",
             Self::Output => "the output could not be written",
             Self::NotAcquired | Self::NotAcquiredAs(_) => {
-                "not acquired: a holder or an earlier waiter is in the way, or an operator has ended the wait"
+                "not acquired: a holder, an earlier waiter or another period is in the way, or an operator has ended the wait"
             }
             Self::OtherStore => {
                 "`fence`: the token is from a different store or lock than earlier tokens"
             }
             Self::LeaseLost => {
-                "the lease is not held any more; `run` has ended the command because of that"
+                "the lease is not held any more; `run` has ended the command because of that, or has waited for a run that died"
             }
             Self::NotExecutable => "the command could not be executed",
             Self::NotFound => "the command was not found",
@@ -168,10 +173,8 @@ impl Failure {
 
     /// The child did not start.
     pub(crate) fn spawn(program: &std::ffi::OsStr, error: io::Error) -> Self {
-        let (exit, kind) = match error.kind() {
-            io::ErrorKind::NotFound => (Exit::NotFound, "not_found"),
-            _ => (Exit::NotExecutable, "not_executable"),
-        };
+        let exit = Exit::of_spawn(&error);
+        let kind = if exit == Exit::NotFound { "not_found" } else { "not_executable" };
         let message = format!("cannot run `{}`", program.display());
         Self::of_io(exit, kind, message, error)
     }

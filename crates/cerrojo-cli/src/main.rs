@@ -16,6 +16,7 @@ mod progress;
 mod reexec;
 mod request;
 mod runner;
+mod runs;
 mod runtime;
 mod signals;
 mod stderr;
@@ -130,6 +131,7 @@ async fn dispatch(args: Args, output: Output) -> Result<Exit, Failure> {
         Command::Release(release) => commands::release::run(&release, &store.await?, output).await,
         Command::Ls(ls) => commands::ls::run(&ls, &store.await?, output).await,
         Command::Show(show) => commands::show::run(&show, &store.await?, output).await,
+        Command::Jobs(jobs) => commands::jobs::run(jobs, &store.await?, output).await,
         Command::Break(break_lock) => {
             commands::break_lock::run(&break_lock, &store.await?, output).await
         }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Guards, Result, Share, Ttl, clock};
+use cerrojo::{
+    AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Guards, Result, Share, Ttl, Wait, clock,
+};
 
 use crate::{
     args::LockArgs,
@@ -31,16 +33,20 @@ impl CommandRequest<'_> {
     /// Waits for the locks, and reports a long wait on stderr. Dropping the future leaves the store's queue.
     pub(crate) async fn acquire(&self, store: &AnyLocker, output: Output) -> Result<Held> {
         let Self { names, share, lock_args, .. } = *self;
-        let answer = async {
-            let outer_holds = OuterHolds::read(store, names, share, lock_args).await?;
-            let held = retry_while_total_differs(lock_args, || self.ask(store, &outer_holds)).await;
-            held.map_err(|error| outer_holds.explain(error))
-        };
+        let answer = self.acquire_silently(store, lock_args.waiting());
         with_progress(Awaited { store, names, share }, lock_args, output, answer).await
     }
 
-    async fn ask(&self, store: &AnyLocker, outer_holds: &OuterHolds) -> Result<Held> {
-        let (wait, bound_to) = (self.lock_args.waiting(), self.bound_to.clone());
+    pub(crate) async fn acquire_silently(&self, store: &AnyLocker, wait: Wait) -> Result<Held> {
+        let Self { names, share, lock_args, .. } = *self;
+        let outer_holds = OuterHolds::read(store, names, share, lock_args).await?;
+        let held =
+            retry_while_total_differs(lock_args, || self.ask(store, &outer_holds, wait)).await;
+        held.map_err(|error| outer_holds.explain(error))
+    }
+
+    async fn ask(&self, store: &AnyLocker, outer_holds: &OuterHolds, wait: Wait) -> Result<Held> {
+        let bound_to = self.bound_to.clone();
         let names = self.names.iter().filter(|name| !outer_holds.blocks(name));
         if self.names.is_choice() {
             let request = store.acquire_any(names).without_waiting_for(outer_holds.shared_names());

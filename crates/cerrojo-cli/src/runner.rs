@@ -15,7 +15,7 @@ use std::{
 };
 
 use cerrojo::{
-    AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Instant, JointSignal, Result, clock,
+    AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Instant, JointSignal, Result, RunInfo, clock,
 };
 use rustix::process::{self, Pid, Signal};
 
@@ -43,6 +43,8 @@ pub(crate) struct Job<'a> {
     pub(crate) on_lost: OnLost,
     /// The store's URL.
     pub(crate) store: &'a str,
+    /// The recorded run of a job that runs once.
+    pub(crate) run: Option<&'a RunInfo>,
     pub(crate) output: Output,
 }
 
@@ -56,6 +58,17 @@ pub(crate) enum Ended {
     Terminated,
     /// The guardian was killed, or did not answer.
     WithItsGuardian,
+}
+
+impl Ended {
+    /// The code that a shell would report. `None`: the command was not left to end by itself.
+    pub(crate) fn exit_code(&self) -> Option<u8> {
+        match self {
+            Self::ByItself(status) => Some(exit_of(*status).code()),
+            Self::ExecFailed(error) => Some(Exit::of_spawn(error).code()),
+            Self::Terminated | Self::WithItsGuardian => None,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -87,8 +100,8 @@ pub(crate) struct Runner<'a> {
     forwarded: Option<Signal>,
     /// The signal from the keyboard that ended the command.
     typed: Option<Signal>,
-    /// Whether a signal has asked us to end, rather than the command to reload or the like.
-    is_told_to_end: bool,
+    /// Whether the command was ended by a key, or by a signal that we forwarded.
+    is_interrupted: bool,
     /// Whether the leases pause while the machine is suspended.
     sleeps_along: bool,
     /// Whether the guardian has taken over a release that the store did not answer.
@@ -113,7 +126,7 @@ impl<'a> Runner<'a> {
             is_launched: false,
             forwarded: None,
             typed: None,
-            is_told_to_end: false,
+            is_interrupted: false,
             sleeps_along: false,
             guardian_releases: false,
         }
@@ -157,7 +170,7 @@ impl<'a> Runner<'a> {
             grace_ns: nanos(job.args.grace()),
             on_lost: job.on_lost,
         };
-        let environment = environment::of_command(held, job.names, job.store, self.group);
+        let environment = environment::of_command(held, job.names, job.store, job.run, self.group);
         let warnings = warn_of_failures(held, assignment.left_at_termination(), job.output);
         self.on_lost = job.on_lost;
         // The command gets the terminal before it can read.
@@ -244,7 +257,7 @@ impl<'a> Runner<'a> {
             Some(signal) => {
                 self.typed = self.typed(signal);
                 let is_forwarded = self.forwarded.map(Signal::as_raw) == Some(signal);
-                self.is_told_to_end |= self.typed.is_some() || is_forwarded;
+                self.is_interrupted |= self.typed.is_some() || is_forwarded;
                 self.terminal.take_back_and_reset();
             }
             None => self.terminal.take_back(),
@@ -271,7 +284,6 @@ impl<'a> Runner<'a> {
     /// Like the kernel, this drops a stop signal if no shell could continue the job.
     fn forward(&mut self, signal: Signal) {
         self.forwarded = Some(signal);
-        self.is_told_to_end |= matches!(signal, Signal::INT | Signal::TERM | Signal::QUIT);
         if signal != Signal::TSTP || terminal::has_job_control() {
             self.guardian.send(&Order::Signal(signal.as_raw()));
         }
@@ -339,7 +351,7 @@ impl<'a> Runner<'a> {
 
     /// Whether we got INT, TERM or QUIT, or the command was ended by a key or by another signal that we forwarded.
     pub(crate) fn is_told_to_end(&self) -> bool {
-        self.is_told_to_end
+        self.is_interrupted || self.signals.is_told_to_end()
     }
 
     /// Waits for pending releases before the program ends, unless the guardian has taken them over.

@@ -1,6 +1,14 @@
 //! Catches signals, lets them interrupt a wait, and ends the program by a signal.
 
-use std::{future::poll_fn, io, task::Poll};
+use std::{
+    future::poll_fn,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+};
 
 use rustix::process::{DumpableBehavior, Signal, set_dumpable_behavior};
 use tokio::signal::unix::{self, SignalKind};
@@ -23,7 +31,10 @@ const CAUGHT: [Signal; 8] = [
 
 /// Catches the signals of [`CAUGHT`] from its creation to the end of the program.
 #[derive(Debug)]
-pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
+pub(crate) struct Signals {
+    streams: Vec<(Signal, unix::Signal)>,
+    is_told_to_end: Arc<AtomicBool>,
+}
 
 /// The stream of SIGCHLD.
 ///
@@ -36,15 +47,28 @@ impl Signals {
     pub(crate) fn catch() -> Result<Self, Failure> {
         let ignored = ignored();
         let wanted = CAUGHT.into_iter().filter(|signal| !contains(ignored, *signal));
-        let caught: io::Result<Vec<_>> =
-            wanted.map(|signal| Ok((signal, stream(signal)?))).collect();
-        caught.map(Self).map_err(|error| Failure::system("cannot catch signals", error))
+        let is_told_to_end = Arc::default();
+        let catch = |signal| {
+            let stream = stream(signal)?;
+            if matches!(signal, Signal::INT | Signal::TERM | Signal::QUIT) {
+                signal_hook::flag::register(signal.as_raw(), Arc::clone(&is_told_to_end))?;
+            }
+            Ok((signal, stream))
+        };
+        let streams: io::Result<_> = wanted.map(catch).collect();
+        let streams = streams.map_err(|error| Failure::system("cannot catch signals", error))?;
+        Ok(Self { streams, is_told_to_end })
+    }
+
+    /// Whether INT, TERM or QUIT has come. [`Self::next`] may tell that only after the end of a command that got the same signal.
+    pub(crate) fn is_told_to_end(&self) -> bool {
+        self.is_told_to_end.load(Ordering::SeqCst)
     }
 
     /// The next signal. Cancel safe.
     pub(crate) async fn next(&mut self) -> Signal {
         poll_fn(|context| {
-            for (signal, stream) in &mut self.0 {
+            for (signal, stream) in &mut self.streams {
                 if stream.poll_recv(context).is_ready() {
                     return Poll::Ready(*signal);
                 }

@@ -12,12 +12,23 @@ pub(super) const PROGRAM: Examples = &[FIRST, ("List the held locks", "cerrojo l
 
 pub(super) const RUN: Examples = &[
     FIRST,
+    ("Run on one machine each night", "cerrojo run report --once-at @daily -- ./report.sh"),
+    (
+        "Migrate once, while the others wait",
+        "cerrojo run migrate --once-for v7 --wait 10m -- ./migrate.sh",
+    ),
     ("Skip the job if the lock is held", "cerrojo run report -n -E 0 -- ./report.sh"),
     ("Wait at most 30 seconds for the lock", "cerrojo run deploy --wait 30s -- ./deploy.sh"),
     ("Read beside other readers", "cerrojo run --shared catalog -- ./report.sh"),
     ("Run at most four jobs at a time", "cerrojo run --permits 1/4 gpu -- ./train.sh"),
     ("Hold two locks", "cerrojo run -a account/7 -a account/9 -- ./transfer.sh"),
     ("Take whichever device is free first", "cerrojo run --any gpu/0 --any gpu/1 -- ./train.sh"),
+];
+
+pub(super) const JOBS: Examples = &[
+    ("List all jobs", "cerrojo jobs"),
+    ("Fail if a nightly job has missed a night", "cerrojo jobs check report --max-age 25h"),
+    ("Let a migration run again", "cerrojo jobs forget migrate --key v7"),
 ];
 
 pub(super) const LEAD: Examples = &[
@@ -58,6 +69,7 @@ pub(crate) fn of(command: &str) -> Examples {
         "cerrojo" => PROGRAM,
         "run" => RUN,
         "lead" => LEAD,
+        "jobs" => JOBS,
         #[cfg(feature = "serve")]
         "serve" => SERVE,
         #[cfg(feature = "serve")]

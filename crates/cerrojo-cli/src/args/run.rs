@@ -2,10 +2,10 @@
 
 use std::ffi::OsString;
 
-use cerrojo::{LockName, Ttl};
+use cerrojo::{LockName, Once, Ttl};
 use serde::{Deserialize, Serialize};
 
-use super::{JobArgs, LockArgs, ShareArgs, examples, values::duration};
+use super::{JobArgs, LockArgs, OnceArgs, ShareArgs, examples, values::duration};
 use crate::{
     exit::Failure,
     names::{NAMES_MAX, Names},
@@ -20,6 +20,10 @@ use crate::{
 /// If the lease is lost or cannot be renewed in time, the command and all its descendants get TERM, then KILL. Normally they end
 /// before anyone else can get the lock. A second process, the guardian, does this even if this process is killed or
 /// stopped. In rare cases a process outlives the lock, for example if the whole machine is paused: see docs/cli.md.
+///
+/// With --once-at or --once-per, one machine runs the command for each scheduled time, and the others exit with 0. With
+/// --wait they wait for its end, and exit as it did. Without it they exit with 75 if an earlier period still runs, or if the
+/// holder has recorded no run after 10 s; -n does not shorten that.
 ///
 /// Without a command, it holds the lock until it gets INT, TERM, HUP or QUIT, and then exits with 0.
 #[derive(Debug, clap::Args)]
@@ -57,6 +61,9 @@ pub(crate) struct RunArgs {
     /// command starts
     #[arg(long, value_name = "DURATION", value_parser = minimum_hold)]
     pub(crate) hold_at_least: Option<Ttl>,
+
+    #[command(flatten)]
+    pub(crate) once: OnceArgs,
 }
 
 /// What happens to the command when the lease is lost, or soon will be.
@@ -75,6 +82,21 @@ impl RunArgs {
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.check_command(std::env::args_os())?;
         self.job.check()
+    }
+
+    /// How often the command runs. `None`: each time.
+    pub(crate) fn once(&self) -> Result<Option<Once>, Failure> {
+        let Some(once) = self.once.get()? else { return Ok(None) };
+        let rule = if !self.share.get().is_exclusive() {
+            "holds its lock alone: leave out --shared and --permits"
+        } else if !self.and.is_empty() || !self.any.is_empty() {
+            "has one lock name: leave out --and and --any"
+        } else if self.job.words().is_none() {
+            "needs a command: add one after `--`"
+        } else {
+            return Ok(Some(once));
+        };
+        Err(Failure::usage(format!("a job that runs once {rule}")))
     }
 
     /// The names, the one without `-a` first.

@@ -53,7 +53,15 @@ pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exi
     };
     probes.set_store(&store);
     let on_lost = OnLost::Term;
-    let job = Job { names: &names, args: &args.job, words: &words, on_lost, store: url, output };
+    let job = Job {
+        names: &names,
+        args: &args.job,
+        words: &words,
+        on_lost,
+        store: url,
+        run: None,
+        output,
+    };
     let candidate = Candidate {
         job,
         store: &store,

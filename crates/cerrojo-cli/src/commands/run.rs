@@ -1,14 +1,16 @@
 //! `cerrojo run`: a command under one lock or several.
 //!
 //! [`Run`] lists the steps in their order. `request.rs` acquires the locks, and `runner.rs` runs the command under them.
+//! `run/once.rs` adds the steps of a job that runs once.
 
 mod minimum_hold;
+mod once;
 
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 
-use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, Instant, LeaseState};
+use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, Instant, LeaseState, Once};
 
-use self::minimum_hold::MinimumHold;
+use self::{minimum_hold::MinimumHold, once::OnceJob};
 use crate::{
     args::RunArgs,
     exit::{Exit, Failure},
@@ -25,11 +27,12 @@ use crate::{
 struct Run<'a> {
     args: &'a RunArgs,
     job: Job<'a>,
+    once: Option<Once>,
 }
 
 pub(crate) async fn run(args: RunArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     args.check()?;
-    let names = &args.names()?;
+    let (names, once) = (&args.names()?, args.once()?);
     if let Some(hold) = args.hold_at_least {
         store::check_minimum_hold(store, hold, args.job.ttl, &args.lock_args)?;
     }
@@ -37,8 +40,16 @@ pub(crate) async fn run(args: RunArgs, store: &str, output: Output) -> Result<Ex
     names.iter().for_each(|name| output.check_name(name));
     let outcome = match &args.job.words() {
         Some(words) => {
-            let job = Job { names, args: &args.job, words, on_lost: args.on_lost, store, output };
-            Run { args: &args, job }.with_guardian().await
+            let job = Job {
+                names,
+                args: &args.job,
+                words,
+                on_lost: args.on_lost,
+                store,
+                run: None,
+                output,
+            };
+            Run { args: &args, job, once }.with_guardian().await
         }
         None => without_command(&args, names, store, output).await,
     };
@@ -80,37 +91,66 @@ impl Run<'_> {
         store: &AnyLocker,
         runner: &mut Runner<'_>,
     ) -> Result<Exit, Failure> {
-        let Run { args, job } = self;
+        let Run { args, job, once } = self;
         let (names, share, ttl) = (job.names, args.share.get(), job.args.ttl);
         // With `--hold-at-least` the lease must outlive all processes, so it is bound to none.
         let bound_to = args.hold_at_least.map_or(runner.bound_to(), |_| BoundTo::Nothing);
         let request = CommandRequest { names, share, ttl, lock_args: &args.lock_args, bound_to };
+        let mut once =
+            once.as_ref().map(|once| OnceJob::new(store, once, args, job)).transpose()?;
         // When a signal comes first, dropping the acquisition makes it leave the store's queue.
-        let acquire = request.acquire(store, job.output);
-        let held = match runner.meanwhile(acquire).await? {
-            Waited::Ready(held) => held?,
-            Waited::Interrupted(signal) => return Ok(signal.into()),
+        let acquire = async {
+            match &once {
+                Some(once) => once.acquire(&request).await,
+                None => request.acquire(store, job.output).await.map(ControlFlow::Continue),
+            }
+        };
+        let held = match step(runner, acquire).await? {
+            ControlFlow::Continue(held) => held,
+            ControlFlow::Break(exit) => return Ok(exit),
         };
         let names = &names.held(&held);
-        let job = Job { names, ..*job };
         let (output, is_quiet) = (job.output, args.lock_args.quiet);
         let since = Instant::now();
         let hold = |length| MinimumHold { store, names, ttl, length, since, output, is_quiet };
         let (hold, tokens) = (args.hold_at_least.map(hold), tokens(&held));
         // After an early return the guards are dropped, and closing the store waits for their release.
         if let Some(hold) = &hold {
-            match runner.meanwhile(hold.check(&held)).await? {
-                Waited::Ready(checked) => checked?,
-                Waited::Interrupted(signal) => return Ok(signal.into()),
+            let check = async { hold.check(&held).await.map(ControlFlow::Continue) };
+            if let ControlFlow::Break(exit) = step(runner, check).await? {
+                return Ok(exit);
             }
         }
-        let ended = runner.run(&job, &held).await;
+        if let Some(once) = &mut once
+            && let ControlFlow::Break(exit) = step(runner, once.start(&held)).await?
+        {
+            return Ok(exit);
+        }
+        let job = Job { names, run: once.as_ref().and_then(OnceJob::run), ..*job };
+        let (has_expired_since, ended) = match (&once, runner.run(&job, &held).await) {
+            (Some(once), Ok(ended)) => {
+                let ended = once.judge(ended, runner);
+                (once.end(&ended, &held, runner).await, Ok(ended))
+            }
+            (_, ended) => (false, ended),
+        };
         // The command is gone by now, so the next holder may come.
         let released = match (hold, &ended) {
             (Some(hold), Ok(ended)) if hold.applies_after(ended) => hold.keep(held, runner).await,
             _ => runner.release(held).await,
         };
-        job.conclude(ended, released, &tokens)
+        job.conclude(ended, if has_expired_since { Ok(()) } else { released }, &tokens)
+    }
+}
+
+/// A step before the command. The step itself, or a signal, may end the run with an exit code.
+async fn step<T>(
+    runner: &mut Runner<'_>,
+    work: impl Future<Output = cerrojo::Result<ControlFlow<Exit, T>>>,
+) -> Result<ControlFlow<Exit, T>, Failure> {
+    match runner.meanwhile(work).await? {
+        Waited::Ready(next) => Ok(next?),
+        Waited::Interrupted(signal) => Ok(ControlFlow::Break(signal.into())),
     }
 }
 

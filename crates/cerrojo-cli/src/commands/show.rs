@@ -1,8 +1,8 @@
-//! `cerrojo show`: who holds a lock and who waits for it, or with `--follow` each change of its leader.
+//! `cerrojo show`: who holds a lock, who waits for it and how its job last ran, or with `--follow` each change of its leader.
 
 use std::{io, time::Duration};
 
-use cerrojo::{AnyLocker, HolderInfo, Leaders, LockName, WaiterInfo, clock};
+use cerrojo::{AnyLocker, ErrorKind, HolderInfo, JobInfo, Leaders, LockName, WaiterInfo, clock};
 use serde_json::{Value, json};
 
 use crate::{
@@ -10,6 +10,7 @@ use crate::{
     escape,
     exit::{Exit, Failure},
     output::{self, Output},
+    runs,
     signals::{Signals, Waited, unless_interrupted},
     store,
 };
@@ -25,41 +26,66 @@ pub(crate) async fn run(args: &ShowArgs, store: &str, output: Output) -> Result<
         return follow_leaders(name, args.every, store, output).await;
     }
     let look = async |store: &AnyLocker| {
-        Ok((store.holders(name).await?, store::waiters(store, name).await?))
+        Ok((
+            store.holders(name).await?,
+            store::waiters(store, name).await?,
+            job(store, name, output).await?,
+        ))
     };
-    let (holders, waiters) = store::with(store, output, look).await?;
+    let (holders, waiters, job) = store::with(store, output, look).await?;
     match output.is_json() {
-        true => print_json(name, &holders, waiters.as_deref(), output)?,
-        false => print_text(name, &holders, &waiters.unwrap_or_default(), output)?,
+        true => print_json(name, &holders, waiters.as_deref(), job.as_ref(), output)?,
+        false => print_text(name, &holders, &waiters.unwrap_or_default(), job.as_ref(), output)?,
     }
     Ok(if holders.is_empty() { Exit::Free } else { Exit::Success })
+}
+
+/// `None`: the name has no runs, or the store keeps none.
+async fn job(
+    store: &AnyLocker,
+    name: &LockName,
+    output: Output,
+) -> Result<Option<JobInfo>, Failure> {
+    match store.job(name).await {
+        Err(error) if error.kind() == ErrorKind::Invalid => Ok(None),
+        Err(error) if error.kind() == ErrorKind::Corrupt => {
+            output.warning(&error);
+            Ok(None)
+        }
+        job => Ok(Some(job?).filter(|job| !job.runs.is_empty())),
+    }
 }
 
 fn print_text(
     name: &LockName,
     holders: &[HolderInfo],
     waiters: &[WaiterInfo],
+    job: Option<&JobInfo>,
     output: Output,
 ) -> Result<(), Failure> {
     if holders.is_empty() {
         output.free(name)?;
     }
     holders.iter().try_for_each(|holder| output.holder(holder))?;
-    for (waiter, place) in waiters.iter().zip(1_usize..) {
-        output::text(&(escape::line(&format!("  place {place}: {waiter}")) + "\n"))?;
+    let queue =
+        waiters.iter().zip(1_usize..).map(|(waiter, place)| format!("place {place}: {waiter}"));
+    for line in queue.chain(job.map(runs::summary).unwrap_or_default()) {
+        output::text(&format!("  {}\n", escape::line(&line)))?;
     }
     Ok(())
 }
 
-/// Prints one line for each holder, because programs count the lines. The first line also has the queue.
+/// Prints one line for each holder, because programs count the lines. The first line also has the queue and the job.
 fn print_json(
     name: &LockName,
     holders: &[HolderInfo],
     waiters: Option<&[WaiterInfo]>,
+    job: Option<&JobInfo>,
     output: Output,
 ) -> Result<(), Failure> {
     let mut first = holders.first().map_or_else(|| output::free_json(name), output::holder_json);
     if let Value::Object(fields) = &mut first {
+        fields.extend(job.map(|job| ("job".to_owned(), runs::job_json(job))));
         fields.insert("waiting".to_owned(), json!(waiters.map(<[_]>::len)));
         fields.insert(
             "waiters".to_owned(),

@@ -2,7 +2,7 @@
 
 use std::{env, process};
 
-use cerrojo::AnyGuard;
+use cerrojo::{AnyGuard, RunInfo};
 use rustix::process::Pid;
 
 use crate::{
@@ -22,7 +22,13 @@ const SERVICE_BY_PIDFD: &str = "LISTEN_PIDFDID";
 
 /// A nested `cerrojo` should use the same store, but the command must not see a password in the store's URL. Values
 /// from an enclosing `cerrojo run` describe another lock and are replaced.
-pub(super) fn of_command(held: &Held, names: &Names, url: &str, command: Pid) -> Start {
+pub(super) fn of_command(
+    held: &Held,
+    names: &Names,
+    url: &str,
+    run: Option<&RunInfo>,
+    command: Pid,
+) -> Start {
     let guards: Vec<_> = names.iter().filter_map(|name| held.get(name)).collect();
     let first = guards.first().copied();
     let ours = [
@@ -36,8 +42,18 @@ pub(super) fn of_command(held: &Held, names: &Names, url: &str, command: Pid) ->
     ];
     let environment =
         ours.into_iter().chain(Enclosing::read().with(held.iter())).chain(of_service(command));
+    let environment = environment.chain(run.into_iter().flat_map(of_run));
     let environment = environment.map(|(name, value)| (name.to_owned(), value));
     Start { environment: environment.chain(numbered(&guards)).collect() }
+}
+
+/// A plain `cerrojo run` inside the job leaves these as they are: its command is a part of the same run.
+fn of_run(run: &RunInfo) -> [(&'static str, Option<String>); 3] {
+    [
+        ("CERROJO_PERIOD", run.occasion.period().map(|period| period.to_string())),
+        ("CERROJO_KEY", run.occasion.key().map(str::to_owned)),
+        ("CERROJO_ATTEMPT", Some(run.attempt.to_string())),
+    ]
 }
 
 /// Each name and its token, numbered from 1 in the user's order. An enclosing run may have set more of them.

@@ -22,6 +22,7 @@ mod lead;
 mod loss;
 mod machines;
 mod nested;
+mod once;
 mod run;
 mod scripts;
 mod several;

@@ -21,7 +21,7 @@ const KEY: &str = "job-lock:default:report";
 const VALUE: &str = "ADDED:2026-01-01T00:00:00.000Z@jvm:00112233-4455-6677-8899-aabbccddeeff";
 
 pub(crate) fn page() -> Page {
-    Page::new("docs/guides/from-shedlock.md", &["postgres", "psql", "redis-server"])
+    Page::new("docs/guides/from-shedlock.md", &["postgres", "psql", "redis-server", "cc"])
         .test(["UPDATE", "0 * * * *"], the_statement_stops_the_old_task_and_cron_takes_over)
         .test(["redis://"], both_share_a_lock_on_redis)
 }
@@ -33,7 +33,7 @@ fn the_statement_stops_the_old_task_and_cron_takes_over([stop, crontab]: [&str; 
     let output = site.run(&format!("psql {DATABASE} -v ON_ERROR_STOP=1 -f switch.sql"), 0);
     assert_eq!(launch::values(&output, "UPDATE "), ["1", "0", "1", "1", "0", "0"]);
     site.run(&format!("CERROJO_STORE={DATABASE} cerrojo store init"), 0);
-    cron::assert_runs_once(&site, &launch::crontab(crontab), 0);
+    cron::assert_runs_once(&site, &launch::crontab(crontab));
 }
 
 fn both_share_a_lock_on_redis([script]: [&str; 1]) {

@@ -1,4 +1,4 @@
-//! The code blocks of docs/guides, docs/cli.md, docs/fences.md and docs/backends/bucket.md run on real servers, and do what their pages say.
+//! The code blocks of docs/guides, docs/cli.md, docs/jobs.md, docs/fences.md and docs/backends/bucket.md run on real servers, and do what their pages say.
 //!
 //! cron, systemd and Kubernetes do not run here. The tests start the commands that they would start.
 #![allow(clippy::disallowed_methods, reason = "a test that watches other processes polls")]
@@ -44,6 +44,7 @@ fn main() -> ExitCode {
         from_etcdctl::page(),
         from_redlock::page(),
         from_shedlock::page(),
+        runner::jobs_page(),
         runner::page(),
     ];
     libtest_mimic::run(&arguments, page::tests(pages).into_iter().chain(rights::tests()).collect())

@@ -1,4 +1,4 @@
-//! Migrations run one at a time, and before the application.
+//! A release is migrated once, and before the application.
 
 use crate::{
     launch,
@@ -8,30 +8,30 @@ use crate::{
 
 pub(crate) fn page() -> Page {
     Page::new("docs/guides/migrations.md", &["postgres", "systemd-analyze"])
-        .test(["kind: Secret", "kind: Job"], jobs_migrate_one_at_a_time)
-        .test(["kind: Secret", "kind: Deployment"], init_containers_migrate_one_at_a_time)
-        .test(["CERROJO_STORE=", "[Service]"], units_migrate_one_at_a_time)
+        .test(["kind: Secret", "kind: Job"], jobs_migrate_once)
+        .test(["kind: Secret", "kind: Deployment"], init_containers_migrate_once)
+        .test(["CERROJO_STORE=", "[Service]"], units_migrate_once)
 }
 
-fn jobs_migrate_one_at_a_time([secret, job]: [&str; 2]) {
+fn jobs_migrate_once([secret, job]: [&str; 2]) {
     let (site, _server) = Site::with_postgres();
     deploy(&site, &launch::pod(job, secret));
 }
 
-fn init_containers_migrate_one_at_a_time([secret, deployment]: [&str; 2]) {
+fn init_containers_migrate_once([secret, deployment]: [&str; 2]) {
     let (site, _server) = Site::with_postgres();
     deploy(&site, &launch::pod(deployment, secret));
-    assert_eq!(site.read("shops").lines().count(), 3);
+    assert_eq!(site.read("shops").lines().count(), 4);
 }
 
-fn units_migrate_one_at_a_time([environment, unit]: [&str; 2]) {
+fn units_migrate_once([environment, unit]: [&str; 2]) {
     let (site, _server) = Site::with_postgres();
     site.write("shop.env", environment);
     deploy(&site, &launch::service(&site, unit));
-    assert_eq!(site.read("shops").lines().count(), 3);
+    assert_eq!(site.read("shops").lines().count(), 4);
 }
 
-/// Three instances start together on an empty database. Then the migration of a fourth fails.
+/// Three instances start together on an empty database. Then the next release's migration fails twice, and an old instance restarts.
 fn deploy(site: &Site, script: &str) {
     let instances = [(); 3].map(|()| site.start(script));
     assert!(comes_true(|| !site.read("log").is_empty()));
@@ -41,9 +41,13 @@ fn deploy(site: &Site, script: &str) {
     for instance in instances {
         finish(instance, 0);
     }
-    assert_eq!(site.read("log"), RUN.repeat(3));
+    assert_eq!(site.read("log"), RUN);
     let environment = site.read("job.env");
     assert!(environment.contains("DATABASE_URL=") && !environment.contains("CERROJO_STORE="));
     site.write("fail", "");
-    site.run(script, 3);
+    let next = script.replace("v7", "v8");
+    for (script, code) in [(next.as_str(), 3), (&next, 3), (script, 0)] {
+        site.run(script, code);
+    }
+    assert_eq!(site.read("log"), RUN.repeat(3));
 }

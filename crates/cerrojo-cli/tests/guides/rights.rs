@@ -31,7 +31,7 @@ pub(crate) fn tests() -> [Trial; 6] {
     })
 }
 
-/// One client holds and renews, while another lists, waits and then holds. Then a lock is read, and broken.
+/// One client holds and renews, while another lists, waits and then holds. Then a lock is read and broken, and a job runs once.
 fn works(site: &Site, [first, second]: [&str; 2]) {
     let run = |url, options| format!("CERROJO_STORE='{url}' cerrojo run job {options} -- ./report");
     let holder = site.hold(&run(first, ""));
@@ -47,6 +47,9 @@ fn works(site: &Site, [first, second]: [&str; 2]) {
     let by_owner = r#"export CERROJO_OWNER=$(cerrojo acquire job | sed 's/.*"owner":"\([^"]*\)".*/\1/')
         cerrojo renew job; cerrojo show job; cerrojo break job --now --yes; cerrojo run --shared job -- true"#;
     site.run(&format!("export CERROJO_STORE='{first}'\n{by_owner}"), 0);
+    for (url, job) in [(first, "true"), (second, "false")] {
+        site.run(&format!("CERROJO_STORE='{url}' cerrojo run job --once-for k -- {job}"), 0);
+    }
 }
 
 /// The rule of the page for Redis, with the rights that stand in backticks after `marker` on another page.
@@ -136,11 +139,11 @@ fn zookeeper() {
     let (site, server) = (Site::new(), ZooKeeperServer::builder().fast().start().unwrap());
     let rights = table::<2>("docs/backends/zookeeper.md", "On");
     let of_row = |row: usize| rights[row][1].split(['(', ')']).nth(1).unwrap();
-    let [path, others, own, parent] = [0, 1, 2, 3].map(of_row);
+    let [path, others, own, parent, jobs] = [0, 1, 2, 3, 4].map(of_row);
     let program = format!(
         "from kazoo.client import KazooClient\nfrom kazoo.security import make_acl\n\
          zookeeper = KazooClient('{}')\nzookeeper.start(60)\n\
-         for node, letters in [('/cerrojo', '{path}'), ('/cerrojo/job', '{path}'), ('/apps', '{parent}')]: \
+         for node, letters in [('/cerrojo', '{path}'), ('/cerrojo/job', '{path}'), ('/cerrojo/!jobs', '{jobs}'), ('/apps', '{parent}')]: \
          rights = {{right: right[0] in letters for right in ['read', 'create', 'delete', 'write']}}; \
          zookeeper.create(node, acl=[make_acl('world', 'anyone', **rights)])",
         server.address()

@@ -1,4 +1,4 @@
-//! The scripts of docs/cli.md.
+//! The scripts of docs/cli.md and docs/jobs.md.
 
 use crate::{
     page::Page,
@@ -14,6 +14,20 @@ pub(crate) fn page() -> Page {
         .test(["cerrojo lead"], a_leader_holds_its_name)
         // `the_script_of_the_reference_works` in the program `cli` runs this block.
         .tested_elsewhere("cerrojo acquire")
+}
+
+pub(crate) fn jobs_page() -> Page {
+    Page::new("docs/jobs.md", &["cc"])
+        .test(["--once-per", "jobs check"], only_a_forgotten_job_runs_again)
+}
+
+fn only_a_forgotten_job_runs_again([jobs, looks]: [&str; 2]) {
+    let site = Site::new();
+    site.set_hour(12);
+    site.end_jobs();
+    let output = site.run(&[jobs, looks, jobs].concat(), 0);
+    assert!(output.contains("cleanup for 2026-06-01T12:00:00Z, attempt 1: succeeded"), "{output}");
+    assert_eq!(site.read("log"), RUN.repeat(4));
 }
 
 fn each_of_the_first_examples_runs_its_job([script]: [&str; 1]) {

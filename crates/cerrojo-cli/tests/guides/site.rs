@@ -1,6 +1,7 @@
 //! A temporary folder in which blocks run, with their addresses and paths replaced.
 
 use std::{
+    cell::OnceCell,
     env, fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
@@ -8,8 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cerrojo::AnyLocker;
-use cerrojo_testbed::{PostgresServer, Process};
+use cerrojo::{AnyLocker, UtcTime};
+use cerrojo_testbed::{ClockSkew, PostgresServer, Process};
 use cerrojo_tests::{LONG, connected, runtime, until};
 use tempfile::TempDir;
 
@@ -22,11 +23,16 @@ pub(crate) const RUN: &str = "begin\nend\n";
 pub(crate) struct Site {
     folder: TempDir,
     replacements: Vec<(String, String)>,
+    clock: OnceCell<ClockSkew>,
 }
 
 impl Site {
     pub(crate) fn new() -> Self {
-        let mut site = Self { folder: tempfile::tempdir().unwrap(), replacements: Vec::new() };
+        let mut site = Self {
+            folder: tempfile::tempdir().unwrap(),
+            replacements: Vec::new(),
+            clock: OnceCell::new(),
+        };
         let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/guides");
         for job in ["report", "report.sh", "migrate", "indexer"] {
             symlink(scripts.join("job.sh"), site.path(job)).unwrap();
@@ -76,6 +82,12 @@ impl Site {
         fs::remove_file(self.path(name)).unwrap();
     }
 
+    /// Sets the clock of all scripts to this hour of a past day, so that no period ends during a test.
+    pub(crate) fn set_hour(&self, hour: u8) {
+        let time: UtcTime = format!("2026-06-01T{hour:02}:00:00Z").parse().unwrap();
+        self.clock.get_or_init(|| ClockSkew::new().unwrap()).set_time(time).unwrap();
+    }
+
     /// Starts a script that ends at its first failure. Its stderr joins its stdout.
     pub(crate) fn start(&self, script: &str) -> Process {
         let folder = self.folder.path();
@@ -83,6 +95,7 @@ impl Site {
         shell.current_dir(folder).env_clear().env("HOME", folder);
         shell.env("PATH", format!("{}:{}", folder.display(), env::var("PATH").unwrap()));
         shell.arg("-euc").arg(format!("exec 2>&1\n{}", self.localized(script)));
+        self.clock.get().map(|clock| clock.apply(&mut shell));
         Process::spawn(&mut shell).unwrap()
     }
 

@@ -17,6 +17,7 @@
 #![cfg(target_os = "linux")]
 
 mod fences;
+mod jobs;
 mod shares;
 #[path = "../cli/world.rs"]
 #[allow(dead_code, reason = "each test target uses a part")]
@@ -64,6 +65,7 @@ fn main() -> ExitCode {
             take_turns(&world, &old.program);
             // The shares are tested here too, so that no server is started twice.
             shares::beside(&world, &old, &name);
+            jobs::beside(&world, &old.program, &name);
             Ok(())
         };
         let is_ignored = released.is_none() || !is_there;

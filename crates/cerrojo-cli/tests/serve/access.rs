@@ -12,7 +12,7 @@ use crate::support::{
 };
 
 /// Each request that names a lock, and its right.
-const ON_A_NAME: [(&str, &str); 10] = [
+const ON_A_NAME: [(&str, &str); 14] = [
     ("acquire", "acquire"),
     ("hold", "acquire"),
     ("renew", "acquire"),
@@ -23,6 +23,10 @@ const ON_A_NAME: [(&str, &str); 10] = [
     ("waiters", "look"),
     ("events", "look"),
     ("break", "break"),
+    ("once", "acquire"),
+    ("start", "acquire"),
+    ("finish", "acquire"),
+    ("forget", "break"),
 ];
 
 pub(crate) fn tests() -> Vec<Trial> {
@@ -34,6 +38,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test(lists_show_only_the_clients_prefixes),
         test(events_show_only_the_clients_prefixes),
         test(only_who_may_look_is_told_the_holder),
+        test(jobs_are_shown_within_the_prefixes_and_their_hosts_to_who_may_look),
         test(secrets_are_shown_to_nobody_else),
         test(other_web_sites_are_refused_on_loopback),
         test(a_bearer_token_is_rotated_without_a_restart),
@@ -67,6 +72,10 @@ fn guarded() -> (LockServer, Client, Files) {
 fn ask(client: &Client, request: &str, name: &str) -> Answer {
     match request {
         "acquire" | "hold" => client.post(request, &json!({"name": name, "wait": 0})),
+        "once" => client.post(request, &json!({"name": name, "key": "k", "wait": 0})),
+        "start" => client.post(request, &json!({"name": name, "key": "k", "owner": STRANGER})),
+        "finish" => client.post(request, &json!({"name": name, "exit_code": 0, "owner": STRANGER})),
+        "forget" => client.post(request, &json!({"name": name, "all": true})),
         "break" => client.post(request, &json!({"name": name})),
         "lock" | "waiters" | "events" => client.get(&format!("/v1/{request}?name={name}")),
         _ => client.post(request, &json!({"name": name, "owner": STRANGER})),
@@ -92,7 +101,8 @@ fn every_request_needs_a_known_bearer_token() {
     let bare = nobody.with("Authorization", "admin-k3y");
     for client in wrong.iter().chain([&nobody, &bare]) {
         let named = ON_A_NAME.map(|(request, _)| ask(client, request, "x"));
-        let others = ["/v1/locks", "/v1/info", "/metrics"].map(|target| client.get(target));
+        let others = ["/v1/locks", "/v1/jobs", "/v1/job?name=x", "/v1/info", "/metrics"]
+            .map(|target| client.get(target));
         for answer in named.iter().chain(&others).chain([&client.post("prune", &json!({}))]) {
             answer.problem(401, "unauthenticated");
             assert!(answer.header("www-authenticate").unwrap().starts_with("Bearer"));
@@ -103,6 +113,35 @@ fn every_request_needs_a_known_bearer_token() {
         (text(&info["client"]), &info["prefixes"]),
         ("billing", &json!(["billing/", "shared/"]))
     );
+}
+
+fn jobs_are_shown_within_the_prefixes_and_their_hosts_to_who_may_look() {
+    let (_server, nobody, _files) = guarded();
+    let [admin, billing, runner] =
+        ["admin-k3y", "billing-k3y", "acquire-k3y"].map(|it| nobody.bearing(it));
+    let long_ago =
+        |name| json!({"name": name, "per": "1h", "since": "2020-01-01T00:00:00Z", "host": "app-1"});
+    let owners = ["billing/run", "shop/run"]
+        .map(|name| admin.post("once", &long_ago(name)).ok()["grant"]["owner"].clone());
+    for target in ["/v1/jobs", "/metrics", "/v1/job?name=billing/run"] {
+        until("the job is shown", || billing.get(target).body.contains("billing/run"));
+        let body = billing.get(target).body;
+        assert!(!body.contains("shop/run") && !body.contains(text(&owners[0])), "{body}");
+    }
+    billing.get("/v1/job?name=shop/run").problem(403, "forbidden");
+    runner.get("/v1/jobs").problem(403, "forbidden");
+    for (client, may_look) in [(admin, true), (runner, false)] {
+        let behind = client.post("once", &json!({"name": "shop/run", "per": "1h"}));
+        let answers = [
+            client.get("/v1/job?name=shop/run"),
+            client.post("once", &long_ago("shop/run")),
+            behind,
+        ];
+        assert_eq!(
+            answers.map(|it| (it.status, it.body.contains("app-1"))),
+            [200, 200, 409].map(|it| (it, may_look))
+        );
+    }
 }
 
 fn the_page_and_the_probes_need_no_credentials() {

@@ -9,6 +9,7 @@ mod crowd;
 mod events;
 mod hold;
 mod http2;
+mod jobs;
 mod lifecycle;
 mod limits;
 mod manual;
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
         tls::tests(),
         bad_input::tests(),
         http2::tests(),
+        jobs::tests(),
         monitoring::tests(),
         manual::tests(),
         protocol::tests(),

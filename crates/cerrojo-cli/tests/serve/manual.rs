@@ -34,6 +34,11 @@ fn the_first_page_starts_takes_and_holds() {
     assert_eq!(as_owner(lines[2])["token"], grant["token"]);
     assert_eq!(as_owner(lines[3])["released"], true);
 
+    let answers = namespace.run(&block("docs/server.md", "/v1/once"));
+    let answers = Vec::from_iter(answers.lines().map(json));
+    assert_eq!(answers[0]["yours"], true);
+    assert_eq!(answers[1]["job"]["last_success"]["period"], answers[0]["run"]["period"]);
+
     let curl = namespace.start(&block("docs/server.md", "/v1/hold"));
     assert_eq!(json(&curl.line(LONG).unwrap())["event"], "granted");
     // The command line has the same default store.

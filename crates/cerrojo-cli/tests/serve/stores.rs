@@ -7,6 +7,7 @@ use libtest_mimic::Trial;
 use serde_json::json;
 
 use crate::{
+    jobs,
     series::serve_one_owner,
     support::{Client, OWNER, STRANGER, cerrojo, needing, serve_on, text},
 };
@@ -18,6 +19,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         needing(&["etcd"], etcd_serves_a_round),
         needing(&["redis-server"], redis_serves_a_round),
         needing(&["redis-server"], redlock_serves_a_round),
+        needing(&["redis-server"], a_job_whose_lease_ends_before_its_record_may_ask_again),
         needing(&["redis-server"], redlock_breaks_an_unlisted_holder_only_by_its_id),
     ]
 }
@@ -61,6 +63,20 @@ fn redlock_serves_a_round() {
     round(&store);
 }
 
+/// The first run of a job waits for each node, here for longer than its TTL.
+fn a_job_whose_lease_ends_before_its_record_may_ask_again() {
+    let (nodes, store) = redlock();
+    let (_server, client) = serve_on(&store.replace(PATIENT, "call_limit_ms=5000"));
+    let ask = |name, ttl| {
+        client.post("once", &json!({"name": name, "key": "k", "ttl": ttl, "owner": OWNER}))
+    };
+    ask("before", "1m").ok();
+    nodes[0].freeze().unwrap();
+    ask("x", "2s").problem(503, "unavailable");
+    nodes[0].thaw().unwrap();
+    assert_eq!(ask("x", "1m").ok()["yours"], true);
+}
+
 /// The lease is on two of the three nodes, of which one is down.
 fn redlock_breaks_an_unlisted_holder_only_by_its_id() {
     let ([refusing, down, up], store) = redlock();
@@ -81,6 +97,7 @@ fn round(store: &str) {
     serve_one_owner(&server, [&first, &second]);
     retry_and_hand_over(&first, &second);
     hold_and_go(&first, &second);
+    jobs::run_once(&first, &second);
     read_and_downgrade(&first, &second);
     take_permits(&first, &second, store);
     break_during_the_move(&first, &second);

@@ -75,12 +75,18 @@ fn the_queries_of_the_dashboard_parse() {
     run(promtool("check rules").arg(file));
 }
 
-/// `/metrics` after a release, a refusal, a failed reload and both kinds of loss.
+/// `/metrics` after a job, a release, a refusal, a failed reload and both kinds of loss.
 fn eventful_metrics() -> String {
     let secrets = Secrets::new();
     let clients = secrets.path("clients.toml");
     let (_server, api) = serve(&["--tokens", &clients, "--client-locks-max", "1"]);
     let api = api.bearer(FIRST[0]);
+    let (name, owner) = (r#"a "job" \n"#, "2".repeat(32));
+    api.post("/v1/once", &json!({"name": name, "owner": owner, "per": "1h"}));
+    assert_eq!(
+        api.post("/v1/finish", &json!({"name": name, "owner": owner, "exit_code": 0}))["count"],
+        1
+    );
     let lease = json!({"name": "one", "owner": "1".repeat(32), "ttl": "10m"});
     assert!(api.post("/v1/acquire", &lease)["token"].is_string());
     assert_eq!(api.post("/v1/acquire", &json!({"name": "two"}))["kind"], "limit");

@@ -167,6 +167,7 @@ impl Harness for HttpHarness {
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
             .with(Capability::Explains)
+            .with(Capability::Jobs)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

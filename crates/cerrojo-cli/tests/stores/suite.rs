@@ -3,6 +3,7 @@
 mod fenced;
 mod loss;
 mod minimum_hold;
+pub(crate) mod once;
 pub(crate) mod queue;
 mod scripts;
 mod secrets;
@@ -69,6 +70,7 @@ pub(crate) fn tests<S: Store + Default + 'static>(own: &[Tests<S>]) -> Vec<Trial
         shares::TESTS,
         loss::TESTS,
         minimum_hold::TESTS,
+        once::TESTS,
         secrets::TESTS,
         waiting::TESTS,
         queue::TESTS,

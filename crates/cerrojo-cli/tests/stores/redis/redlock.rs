@@ -1,10 +1,12 @@
 //! Three servers that know nothing of each other.
 
-use cerrojo_testbed::RedisServer;
+use std::time::Duration;
+
+use cerrojo_testbed::{Direction, Proxy, RedisServer, Reply};
 
 use super::{PASSWORD, Servers};
 use crate::{
-    suite::{Tests, as_owner, queue},
+    suite::{Tests, as_owner, once, queue},
     world::{World, answer},
 };
 
@@ -16,6 +18,10 @@ pub(crate) const TESTS: Tests<Servers> = &[
         "redlock_says_that_new_servers_have_no_vote_yet",
         redlock_says_that_new_servers_have_no_vote_yet,
     ),
+    // Proves: recorded-skip
+    ("redlock_skips_a_job_only_once_a_majority_has_its_run", a_run_on_a_minority),
+    ("redlock_asks_a_slow_node_before_it_starts_a_job_anew", a_run_on_a_slow_node),
+    ("redlock_skips_a_job_in_at_most_two_round_trips", a_skip_from_afar),
     ("redlock_keeps_to_its_longest_ttl", redlock_keeps_to_its_longest_ttl),
     ("redlock_refuses_a_minimum_hold_above_its_longest_ttl_before_the_job", minimum_hold),
     ("a_label_that_the_format_cannot_store_gives_a_warning", label_in_another_format),
@@ -157,4 +163,49 @@ fn label_in_another_format(servers: &Servers) {
         run.assert_code(0);
         assert!(run.stderr.contains("--label") && run.stderr.contains("format"), "{run:?}");
     }
+}
+
+fn a_run_on_a_minority(_: &Servers) {
+    let ((servers, world), key) = (started(AT_ONCE), "cerrojo:{x}:job");
+    let run = || world.run_script(&["x", "-n", once::EACH_DECADE], "echo ran >> log").code();
+    // With one node away, each read has to hear both others.
+    servers[2].kill().unwrap();
+    assert_eq!(run(), 0);
+    for forgetful in &servers[..2] {
+        assert_eq!(forgetful.command(&["DEL", key]).unwrap(), Reply::Integer(1));
+        assert_eq!(run(), 0);
+    }
+    servers[0].command(&["DEL", key]).unwrap();
+    servers[0].command(&["ACL", "SETUSER", "locker", "-hset"]).unwrap();
+    assert_eq!((run(), world.read("log").as_str()), (69, "ran\n"));
+}
+
+fn behind_proxies() -> (Vec<RedisServer>, Vec<Proxy>, World) {
+    let (servers, near) = started(AT_ONCE);
+    let paths = Vec::from_iter(servers.iter().map(|server| Proxy::start(server.port()).unwrap()));
+    let moved = |url: String, (server, path): (&RedisServer, &Proxy)| {
+        url.replace(&server.address(), &path.address())
+    };
+    let url = servers.iter().zip(&paths).fold(near.store().to_owned(), moved);
+    (Vec::from_iter(servers), paths, World::on(url))
+}
+
+fn a_skip_from_afar(_: &Servers) {
+    let (_servers, paths, world) = behind_proxies();
+    once::skips_in_two_round_trips(&world, &paths);
+}
+
+fn a_run_on_a_slow_node(_: &Servers) {
+    let (servers, paths, world) = behind_proxies();
+    let run =
+        |name| world.run_script(&[name, once::EACH_DECADE], &format!("echo {name} >> log")).code();
+    paths[0].refuse().unwrap();
+    assert_eq!(run("x"), 0);
+    paths[0].heal().unwrap();
+    servers[1].command(&["DEL", "cerrojo:{x}:job"]).unwrap();
+    paths[2].delay(Direction::ToClient, Duration::from_millis(150)).unwrap();
+    assert_eq!(run("x"), 0);
+    // A node that never answers does not keep a new job from running.
+    paths[2].delay(Direction::ToClient, Duration::from_secs(600)).unwrap();
+    assert_eq!((run("y"), world.read("log").as_str()), (0, "x\ny\n"));
 }
