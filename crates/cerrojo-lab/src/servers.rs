@@ -7,6 +7,7 @@ mod kind;
 mod local;
 mod nginx;
 mod postgres;
+mod postgres_pair;
 mod redis;
 mod zookeeper;
 
@@ -20,6 +21,7 @@ pub use kind::{Kind, missing, missing_programs};
 use local::Local;
 pub(crate) use nginx::BehindNginx;
 use postgres::Postgres;
+pub(crate) use postgres_pair::PostgresPair;
 use redis::Redis;
 use zookeeper::ZooKeeper;
 
@@ -46,10 +48,7 @@ pub(crate) fn start_without_restores(
 }
 
 fn launch(kind: Kind, ttl_max: Duration, grace: Duration) -> io::Result<Box<dyn Servers>> {
-    if let Some(advice) = missing(kind) {
-        return Err(io::Error::new(io::ErrorKind::NotFound, advice));
-    }
-    cerrojo_testbed::sweep_at_exit()?;
+    kind.prepare()?;
     Ok(match kind {
         Kind::Local => Box::new(Local::start()?),
         Kind::Postgres => Box::new(Postgres::start()?),

@@ -6,6 +6,8 @@
 //!
 //! The jobs need a store of their own. A restore must wait for the longest TTL, and excuses every loss. On etcd and ZooKeeper
 //! each election restarts all TTLs, so under constant faults a long lease would never end.
+//!
+//! `once` is a torture of its own, for jobs that run once for each period or key.
 
 mod busy;
 mod client_faults;
@@ -14,6 +16,7 @@ mod jobs;
 mod links;
 mod messages;
 mod notes;
+pub(crate) mod once;
 mod part;
 mod schedule;
 mod server_faults;

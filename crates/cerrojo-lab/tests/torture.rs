@@ -26,6 +26,8 @@ fn main() -> ExitCode {
     let short = [Kind::Postgres, Kind::Redis]
         .map(|kind| test(&format!("{name}::{kind}"), kind, round(kind)));
     let mut tests = Vec::from(short);
+    // Proves: once-per-period, once-per-key, recorded-skip
+    tests.push(test("a_seeded_round_starts_no_job_too_often", Kind::Local, jobs_run_once));
     tests.push(test("a_wrong_store_is_a_clear_error", Kind::Local, a_wrong_store));
     if env::var_os("CERROJO_TEST_LONG").is_some() {
         tests.extend(long_form());
@@ -55,6 +57,7 @@ fn long_form() -> Vec<Trial> {
     tests.extend([
         behind_nginx.with_ignored_flag(is_ignored),
         test("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
+        test("a_store_that_forgets_runs_is_found_out", Kind::Redis, a_store_that_forgets_runs),
         test("a_signal_ends_the_run_and_leaves_nothing", Kind::Redis, a_signal_leaves_nothing),
         test("without_the_command_the_run_says_so", Kind::Local, without_the_command),
     ]);
@@ -79,6 +82,28 @@ fn torture(store: &str, minutes: &str) -> Command {
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
+}
+
+fn jobs_run_once() {
+    let output = torture("local", "0").args(["--once", "--seed", "41"]).output().unwrap();
+    let text = text(&output);
+    assert_eq!(output.status.code(), Some(NOT_DECIDED), "{text}");
+    assert!(has_some(&text, "Periods started: ") && has_some(&text, "Skips: "), "{text}");
+}
+
+fn a_store_that_forgets_runs() {
+    let server = RedisServer::start().unwrap();
+    let mut lab =
+        Process::spawn(torture(&format!("redis://{}", server.address()), "0").arg("--once"))
+            .unwrap();
+    while lab.wait(Duration::from_millis(50)).is_err() {
+        server.command(&["FLUSHALL"]).unwrap();
+    }
+    let text = lab.rest(PATIENCE).unwrap().join("\n");
+    let kept = text.lines().find_map(|line| line.strip_prefix("The starts and the logs are in "));
+    fs::remove_dir_all(kept.unwrap()).unwrap();
+    assert_eq!(lab.wait(PATIENCE).unwrap().code(), Some(1), "{text}");
+    assert!(text.contains("started more often than allowed"), "{text}");
 }
 
 fn shares_hold(store: &str) {

@@ -27,6 +27,8 @@ enum Work {
     Versions(&'static str),
     /// The lab tortures these stores side by side, for so many minutes.
     Torture(&'static [&'static str], &'static str),
+    /// The same, for jobs that run once.
+    Once(&'static [&'static str], &'static str),
     Other(fn() -> Outcome),
 }
 
@@ -89,6 +91,9 @@ const PARTS: &[Part] = &[
     part("torture-nginx", Work::Torture(&["nginx"], "10")),
     // A verdict needs 20 faults of each kind, and ZooKeeper's servers start slowly.
     part("torture-zookeeper", Work::Torture(&["zookeeper"], "14")),
+    part("once-postgres", Work::Once(&["postgres", "local", "bucket"], "12")),
+    part("once-consensus", Work::Once(&["etcd", "zookeeper"], "12")),
+    part("once-others", Work::Once(&["nginx", "minio", "redlock"], "12")),
     part("versions-redis", Work::Versions("redis")),
     part("versions-valkey", Work::Versions("valkey")),
     part("versions-postgres", Work::Versions("postgres")),
@@ -148,7 +153,8 @@ impl Work {
         match self {
             Self::Tests(names, args) => long_forms(&programs::build()?, names, args),
             Self::Versions(server) => runs::run(&servers::tests_on(server, &programs::build()?)?),
-            Self::Torture(stores, minutes) => torture(stores, minutes),
+            Self::Torture(stores, minutes) => torture(stores, &["--minutes", minutes]),
+            Self::Once(stores, minutes) => torture(stores, &["--once", "--minutes", minutes]),
             Self::Other(work) => work(),
         }
     }
@@ -181,13 +187,17 @@ fn other_variants() -> Outcome {
 }
 
 /// The lab exits with 0 only for the verdict "holds". Debug builds would overload 2 cores, which excuses too much.
-fn torture(stores: &[&str], minutes: &str) -> Outcome {
+fn torture(stores: &[&str], options: &[&str]) -> Outcome {
     build_optimised()?;
     let on = |store: &&str| Program {
         name: format!("torture/{store}"),
         executable: Some(process::root().join("target/fast/cerrojo-lab")),
         folder: process::root(),
-        args: ["torture", "--store", store, "--minutes", minutes].map(String::from).into(),
+        args: ["torture", "--store", store]
+            .iter()
+            .chain(options)
+            .map(ToString::to_string)
+            .collect(),
         ..Program::default()
     };
     Runs::of(&stores.iter().map(on).collect::<Vec<_>>(), stores.len())?.conclude()

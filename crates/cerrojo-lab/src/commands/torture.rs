@@ -17,12 +17,14 @@ use crate::{
     torture::{
         self, Busy, CYCLES_MIN, FAULTS_MIN, JOBS_MIN, Jobs, Judged, Plan, STALLED_PERCENT_MAX,
         Sharing, Store, Tortured,
+        once::{self, PERIODS_MIN, Scheduled, Tally},
     },
     verdicts,
 };
 
 /// The judge keeps the whole history in memory.
 const MINUTES_MAX: f64 = 120.0;
+const VIOLATIONS_SHOWN: usize = 20;
 
 /// Force random faults on programs and scripts that use locks, and judge the run
 #[derive(clap::Args)]
@@ -40,6 +42,9 @@ pub(super) struct Torture {
     /// Mix writers with readers, permits and downgrades at the busy locks too
     #[arg(long)]
     shares: bool,
+    /// Instead of locks, torture jobs that five machines run once for each period or key
+    #[arg(long, conflicts_with_all = ["shares", "html"])]
+    once: bool,
     /// Also write a page, with a picture of the first violation
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -62,16 +67,20 @@ impl Torture {
         let page = Output::open(self.html.as_deref())?;
         let shown = if let Store::Url(_) = store { "URL".to_owned() } else { store.to_string() };
         let (minutes, shares) = (self.minutes, if self.shares { " --shares" } else { "" });
+        let once = if self.once { " --once" } else { "" };
         let command = format!(
-            "cerrojo-lab torture --store {shown}{shares} --minutes {minutes} --seed {seed}"
+            "cerrojo-lab torture --store {shown}{shares}{once} --minutes {minutes} --seed {seed}"
         );
         let length = Duration::from_secs_f64(self.minutes * 60.0);
         interrupt::listen()?;
         let plan = Plan { store, length, seed, has_shares: self.shares, command, keeps: self.keep };
-        let tortured = torture::run(&plan).map_err(|error| match error.kind() {
-            io::ErrorKind::InvalidInput => Failure::bad_input(error.to_string()),
-            _ => error.into(),
-        })?;
+        if self.once {
+            let scheduled = once::run(&plan).map_err(failure)?;
+            print_scheduled(&scheduled);
+            terminal::repeat(&plan.command);
+            return Ok(scheduled.ruling().into());
+        }
+        let tortured = torture::run(&plan).map_err(failure)?;
         print(&tortured);
         terminal::repeat(&plan.command);
         let has_failed = tortured.parts().iter().any(|part| part.failure.is_some());
@@ -86,6 +95,13 @@ impl Torture {
             page.save_and_tell(report::page(&Vec::from_iter(runs)).as_bytes())?;
         }
         Ok(exit)
+    }
+}
+
+fn failure(error: io::Error) -> Failure {
+    match error.kind() {
+        io::ErrorKind::InvalidInput => Failure::bad_input(error.to_string()),
+        _ => error.into(),
     }
 }
 
@@ -186,4 +202,27 @@ fn jobs_summary(Jobs { done, by_library, by_command, .. }: &Jobs) -> String {
         |steps| format!("Steps through the command: {steps}."),
     );
     format!("{done} jobs. Steps through the library: {by_library}. {by_command}")
+}
+
+fn print_scheduled(scheduled @ Scheduled { tally, faults, violations, kept }: &Scheduled) {
+    let Tally { periods, keys, retries, skips, died, codes } = tally;
+    terminal::line("");
+    faults.iter().for_each(|(kind, count)| terminal::line(format_args!("  {kind:<22}{count:>6}")));
+    let codes =
+        Vec::from_iter(codes.iter().map(|(code, count)| format!("{count} with {code}"))).join(", ");
+    terminal::line(format_args!(
+        "\n{BOLD}Jobs that run once:{BOLD:#} Periods started: {periods}. Keys: {keys}. Retries: {retries}. Runs that died: {died}. \
+         Skips: {skips}. Exits: {codes}. Violations: {}.",
+        violations.len()
+    ));
+    for violation in violations.iter().take(VIOLATIONS_SHOWN) {
+        terminal::line(format_args!("  {BAD}{}{BAD:#}", Plain(violation)));
+    }
+    if let Some(folder) = kept {
+        terminal::line(format_args!("The starts and the logs are in {}", folder.display()));
+    }
+    let (ruling, style) = (scheduled.ruling(), terminal::style(scheduled.ruling()));
+    let needs = (ruling == Ruling::NotDecided)
+        .then(|| format!(": a verdict needs {PERIODS_MIN} started periods, and a retry"));
+    terminal::line(format_args!("\n{style}{ruling}{style:#}{}.", needs.unwrap_or_default()));
 }

@@ -1,7 +1,7 @@
 //! The kinds of store that the lab can start, and the programs that must be installed for them.
 
 use std::{
-    env, fmt,
+    env, fmt, io,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -35,6 +35,14 @@ impl Kind {
     #[must_use]
     pub fn is_fenced(self) -> bool {
         !matches!(self, Self::Redis | Self::Redlock)
+    }
+
+    /// Checks that its programs are installed. From here on no server outlives this process.
+    pub(super) fn prepare(self) -> io::Result<()> {
+        match missing(self) {
+            Some(advice) => Err(io::Error::new(io::ErrorKind::NotFound, advice)),
+            None => cerrojo_testbed::sweep_at_exit(),
+        }
     }
 
     /// The programs that it needs, each with its Debian package.

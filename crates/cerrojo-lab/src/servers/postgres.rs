@@ -28,6 +28,10 @@ impl Postgres {
     }
 }
 
+pub(super) fn url(password: &str, ports: &[u16]) -> String {
+    format!("postgres://postgres:{password}@{}/app?sslmode=disable", hosts(ports))
+}
+
 impl Servers for Postgres {
     fn names(&self) -> Vec<String> {
         vec!["postgres".to_owned()]
@@ -38,11 +42,7 @@ impl Servers for Postgres {
     }
 
     fn url(&self, ports: &[u16]) -> String {
-        format!(
-            "postgres://postgres:{}@{}/app?sslmode=disable",
-            self.server.password(),
-            hosts(ports)
-        )
+        url(self.server.password(), ports)
     }
 
     fn can(&self, ability: Ability) -> bool {

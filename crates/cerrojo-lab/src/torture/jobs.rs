@@ -50,10 +50,6 @@ const LANES_ON_SEAWEEDFS: u64 = 6;
 /// The lanes of the busy locks have the numbers before this one.
 const FIRST_LANE: u64 = 16;
 
-/// The faults of servers that lose no lease.
-const SERVER_FAULTS: [ServerFault; 4] =
-    [ServerFault::Stop, ServerFault::Kill, ServerFault::Restart, ServerFault::Isolate];
-
 /// The pause between two faults of servers is this many times as long as for the busy locks.
 const CALM: u32 = 20;
 
@@ -135,7 +131,8 @@ impl Lanes<'_> {
 
     fn of_servers(&self) -> io::Result<()> {
         let World { stage, site, .. } = self.world;
-        let kinds = SERVER_FAULTS.into_iter().filter(|kind| site.can(FaultKind::Server(*kind)));
+        let kinds =
+            ServerFault::OUTAGES.into_iter().filter(|kind| site.can(FaultKind::Server(*kind)));
         // On etcd a stop may lose leases, and each such fault would excuse all that have a long TTL.
         let kinds = kinds.filter(|kind| *kind != ServerFault::Stop || !site.is_etcd());
         for fault in schedule::lane(kinds.collect(), self.seed, FIRST_LANE) {

@@ -56,6 +56,8 @@ impl ClientFault {
 impl ServerFault {
     pub(super) const ALL: [Self; 6] =
         [Self::Stop, Self::Kill, Self::Restart, Self::Isolate, Self::Clock, Self::Restore];
+    /// The faults by which the store loses nothing.
+    pub(super) const OUTAGES: [Self; 4] = [Self::Stop, Self::Kill, Self::Restart, Self::Isolate];
 }
 
 impl fmt::Display for FaultKind {

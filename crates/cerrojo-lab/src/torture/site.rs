@@ -12,7 +12,7 @@ use super::{
 use crate::{
     blocking::block_on,
     history::{Bounds, Note, Start},
-    servers::{self, Ability, BehindNginx, Bucket, Kind, Servers},
+    servers::{self, Ability, BehindNginx, Bucket, Kind, PostgresPair, Servers},
     stage::{self, PATIENCE, Stage},
 };
 
@@ -59,6 +59,7 @@ impl fmt::Display for Store {
 pub(super) enum Part {
     Busy,
     Jobs,
+    Once,
 }
 
 pub(super) struct Site {
@@ -81,7 +82,10 @@ impl Site {
             ("lock".to_owned(), if part == Part::Busy { TTL_MAX } else { JOB_TTL_MAX });
         let place = match (store, part) {
             (Store::Kind(kind), Part::Busy) => Place::Own(servers::start(*kind, ttl_max)?),
-            (Store::Kind(kind), Part::Jobs) => {
+            (Store::Kind(Kind::Postgres), Part::Once) => {
+                Place::Own(Box::new(PostgresPair::start()?))
+            }
+            (Store::Kind(kind), Part::Jobs | Part::Once) => {
                 Place::Own(servers::start_without_restores(*kind, ttl_max)?)
             }
             (Store::Bucket(_, cloud), _) => Place::Own(Box::new(start_bucket(*cloud)?)),
@@ -114,7 +118,7 @@ impl Site {
         match self.part {
             Part::Busy => bounds.call_limit_ms = IMPATIENT_MS,
             Part::Jobs if self.is_redlock() => bounds.call_limit_ms = NODE_LIMIT_MS,
-            Part::Jobs => {}
+            Part::Jobs | Part::Once => {}
         }
         if self.part == Part::Busy && self.is_redlock() {
             // A node that was restarted has a grace period.
