@@ -66,7 +66,7 @@ fn redlock_serves_a_round() {
 /// The first run of a job waits for each node, here for longer than its TTL.
 fn a_job_whose_lease_ends_before_its_record_may_ask_again() {
     let (nodes, store) = redlock();
-    let (_server, client) = serve_on(&store.replace(PATIENT, "call_limit_ms=5000"));
+    let (_server, client) = serve_on(&store.replace(PATIENT, "call_limit_ms=3000"));
     let ask = |name, ttl| {
         client.post("once", &json!({"name": name, "key": "k", "ttl": ttl, "owner": OWNER}))
     };
