@@ -126,7 +126,9 @@ impl<'a> Machine<'a> {
             // The jobs start 100 ms apart, so that the machines of one job have the processor together.
             for ((job, last), late_ms) in JOBS.iter().zip(&mut intervals).zip((0..).step_by(100)) {
                 let interval = (now_ms - late_ms) / job.interval_ms;
-                if goes_on() && std::mem::replace(last, interval) != interval {
+                // As a systemd timer does. Otherwise an outage piles up programs, until the host cannot catch up.
+                let is_idle = state.programs.iter().all(|program| program.job.name != job.name);
+                if goes_on() && is_idle && std::mem::replace(last, interval) != interval {
                     state.programs.push(self.start(job, now_ms, &mut rng)?);
                 }
             }
