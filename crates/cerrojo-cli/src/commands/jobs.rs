@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cerrojo::{AnyLocker, Forget, JobInfo, LockName};
+use cerrojo::{AnyLocker, Forget, JobInfo, LockName, Occasion};
 use serde_json::json;
 
 use crate::{
@@ -56,13 +56,13 @@ fn print_runs(job: &JobInfo, output: Output) -> Result<Exit, Failure> {
 
 fn check(job: &JobInfo, max_age: Duration, output: Output) -> Result<Exit, Failure> {
     let (name, now, end) = (&job.name, job.now(), job.last_success().and_then(|run| run.ended_at));
+    let period = job.last_success().and_then(|run| run.occasion.period());
     let (is_recent, text) = match end.map(|end| (end, now.since(end))) {
         None => (false, format!("{name} has no recorded success")),
         // On a store without a clock, one run with a wrong clock would otherwise silence this check for as long as it is ahead.
-        Some((end, _)) if end.since(now) > max_age => (
-            false,
-            format!("{name} last succeeded at {end}, which is in the future: check the clocks"),
-        ),
+        Some((end, _)) if end.since(now) > max_age || period > Some(now + Occasion::AHEAD_MAX) => {
+            (false, format!("the last success of {name} is in the future: check the clocks"))
+        }
         Some((_, age)) if age > max_age => (
             false,
             format!(

@@ -180,6 +180,18 @@ fn a_migration_that_exits_with_0_when_it_is_stopped_is_repeated() {
 }
 
 #[test]
+fn a_period_that_exits_with_0_when_it_is_stopped_has_failed() {
+    let machines = Machines::new();
+    let stopped = machines.start(&[NIGHTLY], &format!("trap 'exit 0' TERM; {}", stay("in")));
+    machines.world.await_file("in");
+    stopped.signal(Signal::TERM);
+    stopped.finish().assert_code(143);
+    machines.run(&[NIGHTLY, "-w1m"], 143);
+    machines.run(&[NIGHTLY, "--retries=1"], 0);
+    assert_eq!(machines.log(), [1, 2].map(|attempt| format!("2027-01-02T02:30:00Z {attempt}")));
+}
+
+#[test]
 fn a_job_that_wraps_itself_does_not_skip_its_own_run() {
     let (machines, program) = (Machines::new(), env!("CARGO_BIN_EXE_cerrojo"));
     let inner =
@@ -210,6 +222,16 @@ fn the_error_after_a_clock_a_year_ahead_names_the_command_that_repairs_it() {
     machines.run(&[NIGHTLY], 0);
     machines.at("2027-01-03T02:30:00Z").run(&[NIGHTLY], 0);
     assert_eq!(machines.log()[1..], ["2028-01-02T02:30:00Z 1", "2027-01-03T02:30:00Z 1"]);
+}
+
+#[test]
+fn the_check_fails_for_a_period_in_the_future_and_not_for_a_clock_a_little_ahead() {
+    for (schedule, code) in [(NIGHTLY, 0), ("--once-per=1h", 1)] {
+        let machines = Machines::new();
+        machines.at("2027-01-02T06:00:00Z").run(&[schedule], 0);
+        let check = ["jobs", "check", "x", "--max-age=25h"];
+        machines.at("2027-01-02T02:31:00Z").command(&check).finish().assert_code(code);
+    }
 }
 
 #[test]

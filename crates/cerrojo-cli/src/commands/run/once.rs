@@ -96,16 +96,13 @@ impl<'a> OnceJob<'a> {
         RunHolder { owner: guard.owner(), token, store_id: guard.store_id(), identity }
     }
 
-    /// A command that is told to stop may exit with 0 half way. That must not spend a key, so it counts as ended by TERM.
+    /// A command that is told to stop may exit with 0 half way. That must not spend a key or hide a missed period, so it counts as ended by TERM.
     pub(super) fn judge(&self, ended: Ended, runner: &Runner<'_>) -> Ended {
-        if ended.exit_code() != Some(0)
-            || !runner.is_told_to_end()
-            || self.steps.occasion().key().is_none()
-        {
+        if ended.exit_code() != Some(0) || !runner.is_told_to_end() {
             return ended;
         }
         let message =
-            "the command exited with 0 after a signal to stop, so its key does not count as done";
+            "the command exited with 0 after a signal to stop, so its run counts as failed";
         self.output.warning(&Error::new(ErrorKind::Indeterminate, message));
         Ended::ByItself(ExitStatus::from_raw(Signal::TERM.as_raw()))
     }
