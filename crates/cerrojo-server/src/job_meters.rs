@@ -104,9 +104,9 @@ fn values(job: &JobInfo) -> [Option<u64>; 3] {
     let ended = job.runs.iter().find(|run| run.state != RunState::Running);
     // A run of a clock that is ahead may stop the schedule. It must not also silence the alerts.
     let limit = Some(job.now() + Occasion::AHEAD_MAX);
-    let reached =
-        || job.runs.iter().filter(|run| run.occasion.period().max(Some(run.started_at)) <= limit);
-    let success = reached().find(|run| run.state == RunState::Succeeded);
+    let reached = || job.runs.iter().filter(|run| run.occasion.period() <= limit);
+    let success =
+        reached().find(|run| run.state == RunState::Succeeded && Some(run.started_at) <= limit);
     let is_scheduled = job.runs.first().is_some_and(|run| run.next_period.is_some());
     [
         Some(success.and_then(|run| run.ended_at).map_or(0, seconds)),

@@ -13,6 +13,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test(a_wait_of_short_requests_repeats_a_key_that_failed),
         test(a_holder_without_a_run_is_contended_until_it_records_one),
         test(the_command_and_the_server_report_a_job_alike),
+        test(the_right_period_is_not_missed_because_its_clock_was_ahead),
         test(wrong_fields_are_named),
     ]
 }
@@ -140,6 +141,19 @@ fn the_command_and_the_server_report_a_job_alike() {
     }
     assert_eq!(client.post("forget", &json!({"name": "x", "all": true})).ok()["count"], 2);
     until("the series are gone", || !client.get("/metrics").body.contains("lock=\"x\""));
+}
+
+fn the_right_period_is_not_missed_because_its_clock_was_ahead() {
+    let (files, clock) = (Files::new(), ClockSkew::new().unwrap());
+    let store = format!("local:{}", files.path("store"));
+    let mut ahead = cerrojo(&store, &["run", "x", "--once-per=3650d", "--", "true"]);
+    clock.set_nanos(1_800 * 1_000_000_000).unwrap();
+    assert_eq!(clock.apply(&mut ahead).status().unwrap().code(), Some(0));
+    let (_server, client) = serve_on(&store);
+    let next = &client.get("/v1/job?name=x").ok()["last_run"]["next_period"];
+    let next: cerrojo::UtcTime = next.as_str().unwrap().parse().unwrap();
+    let gauge = "cerrojo_job_next_period_timestamp_seconds";
+    client.await_metric(gauge, &[("lock", "x")], next.as_millis() / 1_000);
 }
 
 fn wrong_fields_are_named() {
