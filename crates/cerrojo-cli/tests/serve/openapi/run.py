@@ -13,7 +13,7 @@ asked_for: set[str] = set()
 
 @schemathesis.hook
 def before_call(context: schemathesis.HookContext, case: schemathesis.Case, kwargs: dict[str, Any]) -> None:
-    if case.path in ("/v1/acquire", "/v1/hold") and isinstance(case.body, dict):
+    if case.path in ("/v1/acquire", "/v1/hold", "/v1/once") and isinstance(case.body, dict):
         bound_the_wait(case)
         lengthen_a_tiny_ttl(case)
     if case.path == "/v1/hold":
