@@ -22,6 +22,7 @@ use std::{
 };
 
 use cerrojo::Deadline;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::{
     ledger::Ledger,
@@ -68,6 +69,9 @@ impl Scheduled {
 }
 
 pub(crate) fn run(plan: &Plan) -> io::Result<Scheduled> {
+    // During an outage the proxies keep some thousand connections, and the usual soft limit is 1,024.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let site = Site::open(&plan.store, Part::Once)?;
     let about = "Five machines, whose clocks are up to a minute apart, start the same jobs.";
     let stage = site.stage(plan.start("jobs that run once", about))?;
