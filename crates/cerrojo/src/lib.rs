@@ -232,8 +232,8 @@
 //! * Its locks and waiters stay with it. In the child, an inherited guard is lost when its next renewal is due, and its `release`,
 //!   `detach` and `downgrade` fail with [`ErrorKind::Lost`].
 //! * End the child with `exec` or `std::process::exit`. **Do not let it run or drop the parent's Tokio runtime.** Both processes share
-//!   that runtime's sockets and events, so a call of the parent may time out. In a Redis Cluster, and on a connection that you gave to a
-//!   fence, the parent could even get the answer to another call, such as a grant.
+//!   that runtime's sockets and events, so a call of the parent may time out, or the parent may hang. In a Redis Cluster, and on a
+//!   connection that you gave to a fence, the parent could even get the answer to another call, such as a grant.
 //! * Fork while no other thread starts or ends. At that moment Rust's standard library holds a global lock, and the child would hang
 //!   on it. A `local` store has no thread left once it is closed.
 //! * With ZooKeeper, a child cannot connect if the parent was already connected.

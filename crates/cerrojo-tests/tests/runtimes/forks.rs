@@ -18,6 +18,7 @@ use crate::site::{ENDLESS_MS, behind_proxy, connect, holder, on, one_thread};
 pub(crate) const ROLE: &str = "fork";
 pub(crate) const CALLING_ROLE: &str = "fork-during-calls";
 pub(crate) const LOOKING_ROLE: &str = "fork-during-a-look";
+pub(crate) const RETRYING_ROLE: &str = "fork-during-retries";
 
 const HELD: [&str; 3] = ["dropped", "released", "outlives"];
 
@@ -27,6 +28,8 @@ pub(crate) fn tests() -> Vec<Trial> {
     let mut all = on(name, &["postgres", "redis", "redlock"], child_changes_nothing);
     let name = "a_forked_child_neither_sends_its_parents_calls_nor_reads_their_answers";
     all.extend(on(name, &["postgres", "redis"], child_leaves_connections_alone));
+    let name = "a_forked_child_retries_no_release_of_its_parent";
+    all.extend(on(name, &["redis"], child_retries_nothing));
     let on_s3 =
         Trial::test("s3::a_forked_child_sends_no_request_of_its_parent", child_sends_nothing);
     all.push(on_s3.with_ignored_flag(need(Cloud::S3.program()).is_ignored()));
@@ -128,6 +131,47 @@ pub(crate) fn play_calling(url: &str) -> Result<()> {
     // The child may have taken the event of an answer, so a timeout is right too.
     let (taken, _free) = runtime.block_on(async { tokio::join!(sent, unsent) });
     say(&format!("has the lock of another: {}", taken.is_ok()));
+    Ok(())
+}
+
+/// A connection of the child would send its events to the parent's runtime too, which can make the parent hang.
+fn child_retries_nothing(url: &str) -> Outcome {
+    let (fork, (proxy, url)) = (Fork::new()?, behind_proxy(url)?);
+    let mut sent = Vec::new();
+    for call in ["release", "drop", "acquire"] {
+        let mut parent = start_parent(&fork, RETRYING_ROLE, &url)?;
+        assert_eq!(parent.ask(call, LONG)?, "connected");
+        proxy.refuse()?;
+        proxy.cut_after(Direction::ToServer, 1)?;
+        assert_eq!(parent.ask("call", LONG)?, "called");
+        proxy.reset()?;
+        proxy.heal()?;
+        let before = proxy.counts()?.to_server.arrived;
+        assert_eq!(parent.ask("fork", LONG)?, "child ended");
+        sent.push(proxy.counts()?.to_server.arrived - before);
+    }
+    assert_eq!(sent, [0; 3], "the child has sent bytes");
+    Ok(())
+}
+
+/// Forks after a call with an unknown outcome, while a task waits to retry the release.
+pub(crate) fn play_retrying(url: &str) -> Result<()> {
+    let call = io::stdin().lines().next().unwrap().unwrap();
+    let runtime = one_thread();
+    let locks = runtime.block_on(connect(url))?;
+    let acquire = |name: &str| locks.try_acquire(name).ttl(ttl(9_000)).into_future();
+    let guard = runtime.block_on(acquire(&call))?;
+    say("connected");
+    io::stdin().lines().next();
+    match call.as_str() {
+        "release" => assert!(runtime.block_on(guard.release()).is_err()),
+        "drop" => drop(guard),
+        _ => assert!(runtime.block_on(acquire("free")).is_err()),
+    }
+    run_for(&runtime, 50);
+    say("called");
+    io::stdin().lines().next();
+    let_child_run(&runtime);
     Ok(())
 }
 

@@ -29,6 +29,7 @@ fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
         forks::ROLE => forks::play(url),
         forks::CALLING_ROLE => forks::play_calling(url),
         forks::LOOKING_ROLE => forks::play_looking(url),
+        forks::RETRYING_ROLE => forks::play_retrying(url),
         detaching::GIVING_UP_ROLE => detaching::play_giving_up(url, more),
         _ => panic!("no role {role} {more:?}"),
     }

@@ -27,7 +27,7 @@ use crate::{
     clock::{self, Instant},
     runtime::{
         backoff::{Backoff, Pauses},
-        process::Process,
+        process::{Process, spawn_confined},
         scheduling::evict_lifo_slot,
     },
     spi::{
@@ -133,7 +133,7 @@ pub(super) async fn obtain(
             Err(error) => {
                 if !Box::pin(give_back(shared, request)).await && may_be_granted {
                     let (shared, request) = (Arc::clone(shared), request.clone());
-                    drop(tokio::spawn(give_back_later(shared, request, cleanup, open.clone())));
+                    drop(spawn_confined(give_back_later(shared, request, cleanup, open.clone())));
                     evict_lifo_slot();
                 } else {
                     cleanup.disarm();

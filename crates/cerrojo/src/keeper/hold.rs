@@ -182,11 +182,11 @@ impl LeaseRecord {
     fn send_to_keeper(self: Arc<Self>, end_request: EndRequest) {
         match self.request_end(end_request) {
             Handover::Taken(kept, end_request) => {
-                let (runtime, due) = (self.runtime, kept.due);
+                let (runtime, process, due) = (self.runtime, self.process, kept.due);
                 let shared = Arc::clone(&self.shared);
                 let (cleanup, span) = (Cleanup::of(&self), self.span());
                 let work = Box::pin(release::end_in_keeper(self, kept, end_request, cleanup));
-                let work = events::within(span, work);
+                let work = process.confine(events::within(span, work), || ());
                 // If the runtime has ended, the work is dropped, which runs its clean-up.
                 drop(shared.schedule.submit(runtime, due, work));
             }
@@ -207,8 +207,9 @@ impl LeaseRecord {
         {
             self.unschedule(&mut kept);
             let (cleanup, span) = (Cleanup::of(&self), self.span());
-            let schedule = Arc::clone(&self.shared.schedule);
+            let (schedule, process) = (Arc::clone(&self.shared.schedule), self.process);
             let work = events::within(span, release::end_in_caller(self, kept, listed, cleanup));
+            let work = process.confine(work, || Err(released_by_parent()));
             return Ending::InCaller(InlineTask::new(runtime, schedule, work));
         }
         let (reply, answer) = oneshot::channel();
@@ -252,6 +253,13 @@ impl Scheduled for LeaseRecord {
     fn on_shutdown(self: Arc<Self>) {
         self.orphan_if_parked();
     }
+}
+
+fn released_by_parent() -> Error {
+    Error::new(
+        ErrorKind::Lost,
+        "this release belongs to the process from which this one was forked",
+    )
 }
 
 fn inherited(name: &LockName) -> Error {

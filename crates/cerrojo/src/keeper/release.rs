@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, LockName, Result, clock,
-    runtime::{backoff::Backoff, scheduling::evict_lifo_slot},
+    runtime::{backoff::Backoff, process::spawn_confined, scheduling::evict_lifo_slot},
     spi::{CALL_LIMIT, Request, not_held},
 };
 
@@ -42,7 +42,7 @@ pub(super) fn end_in_caller(
             // The queue slot passes before a request that waits for this release goes on.
             drop(kept);
         } else {
-            drop(tokio::spawn(retry(record, kept, cleanup)));
+            drop(spawn_confined(retry(record, kept, cleanup)));
             evict_lifo_slot();
         }
         drop(listed);

@@ -33,15 +33,9 @@ impl Process {
     }
 }
 
-/// Spawns a task that reads or writes a connection. A forked child shares the socket. If it ran the task, it would take
-/// an answer away or send a call twice, and the parent's later calls would each get the answer of another.
-#[cfg(any(
-    feature = "etcd",
-    feature = "http",
-    feature = "object-store",
-    feature = "postgres",
-    feature = "redis"
-))]
+/// Spawns a task that calls a store or serves a connection. A forked child shares the sockets. If it ran the task, it would take
+/// an answer away or send a call twice, and the parent's later calls would each get the answer of another. If it connected
+/// again, the parent's runtime would get the events of a socket that it does not know.
 pub(crate) fn spawn_confined(
     task: impl Future<Output = ()> + Send + 'static,
 ) -> tokio::task::JoinHandle<()> {

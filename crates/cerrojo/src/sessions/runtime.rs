@@ -5,7 +5,7 @@ use std::{fmt, future::Future, sync::Arc, thread};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::task::TaskTracker;
 
-use crate::{Error, ErrorKind, Result};
+use crate::{Error, ErrorKind, Result, runtime::process::spawn_confined};
 
 /// A thread with a runtime of its own. Locks on any runtime share its sessions. So the end of one runtime ends no
 /// session, and the entries that it leaves are removed.
@@ -84,6 +84,6 @@ pub(super) fn spawn(
 ) {
     match runtime {
         Some(runtime) => runtime.spawn(task),
-        None => drop(tokio::spawn(task)),
+        None => drop(spawn_confined(task)),
     }
 }

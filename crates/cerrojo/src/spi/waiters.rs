@@ -13,7 +13,7 @@ use super::{Acquired, PLACE_KEPT, Refusal, Request, terms::Terms};
 use crate::{
     Ttl,
     clock::{self, Instant},
-    runtime::{mutex::Mutex, rng},
+    runtime::{mutex::Mutex, process::spawn_confined, rng},
 };
 
 /// How many early notifications are kept.
@@ -239,7 +239,7 @@ impl HandOver {
 
 /// The answer to a request that [keeps its place](crate::spi::Request::keeps_place). `place` leaves the queue when it is dropped.
 pub(crate) fn keep_place<L>(place: impl Send + 'static) -> Acquired<L> {
-    drop(tokio::spawn(async move {
+    drop(spawn_confined(async move {
         clock::sleep(PLACE_KEPT).await;
         drop(place);
     }));

@@ -14,6 +14,7 @@ use super::{
 use crate::{
     Activity, Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
     clock::{self, Instant},
+    runtime::process::spawn_confined,
     spi::{CALL_LIMIT, Lease, not_held, terms::lost_unless},
 };
 
@@ -291,7 +292,7 @@ fn not_released(failed: Failed, name: &LockName) -> Error {
 /// Releases in the background after 1 s, and again 5 s later, when any call of a running server to its store has ended.
 pub(super) fn release_strays(link: &Arc<Link>, name: &LockName, owner: OwnerId) {
     let (link, name) = (Arc::downgrade(link), name.clone());
-    drop(tokio::spawn(async move {
+    drop(spawn_confined(async move {
         for pause in [CALL_LIMIT / 5, CALL_LIMIT] {
             clock::sleep(pause).await;
             let Some(link) = link.upgrade() else { return };

@@ -14,6 +14,7 @@ use crate::{
     backend::redis::{error::RedisError, format::LockState},
     clock::{self, Instant},
     net::error::StoreError,
+    runtime::process::spawn_confined,
 };
 
 /// The number of nodes.
@@ -75,7 +76,7 @@ pub(super) fn finish_in_background<T: Send + 'static>(
     }
     let finished = CancellationToken::new();
     let ends = finished.clone().drop_guard();
-    tokio::spawn(async move {
+    spawn_confined(async move {
         while asked.next().await.is_some() {}
         drop((asked, ends));
     });

@@ -24,6 +24,7 @@ use crate::{
         timing::{QUEUE_TTL, millis},
     },
     clock::Instant,
+    runtime::process::spawn_confined,
 };
 
 /// The time limit of a node whose last call has just timed out. A client that waits for its vote blocks all others, so a stalled
@@ -231,7 +232,7 @@ impl Node {
     fn check_if_due(&self) {
         if self.quarantine.is_check_due(self.number) {
             let link = Arc::clone(&self.link);
-            tokio::spawn(async move { link.recheck().await });
+            spawn_confined(async move { link.recheck().await });
         }
     }
 

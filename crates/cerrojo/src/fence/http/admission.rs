@@ -27,6 +27,7 @@ use crate::{
     runtime::{
         backoff::{Backoff, Pauses},
         mutex::Mutex,
+        process::Process,
     },
 };
 
@@ -107,7 +108,9 @@ impl Visit {
             clock::until(deadline.instant(), self.admission.queues.front(&self.resource)).await;
         let (client, answer) = oneshot::channel();
         // A request that timed out in the queue still asks the state once, to learn whether it is stale or busy.
-        self.admission.tasks.clone().spawn(self.take_turn(work, front.ok(), deadline, client));
+        let tasks = self.admission.tasks.clone();
+        let turn = Box::pin(self.take_turn(work, front.ok(), deadline, client));
+        tasks.spawn(Process::this().confine(turn, || ()));
         let ended =
             || Problem::indeterminate(StatusCode::INTERNAL_SERVER_ERROR, "the fence failed");
         answer.await.unwrap_or_else(|_| Err(ended()))
