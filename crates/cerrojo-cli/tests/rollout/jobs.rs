@@ -2,17 +2,20 @@
 
 use std::process::Command;
 
-use crate::world::{Running, World};
+use crate::{
+    Release,
+    world::{Running, World},
+};
 
-pub(crate) fn beside(world: &World, old_program: &str, store: &str) {
+pub(crate) fn beside(world: &World, other: &Release, store: &str) {
     let job = ["job", "--once-for=v7"];
-    if store == "old_server" {
+    if store == "old_server" && !other.has_jobs {
         let refused = world.run_script(&job, "true");
         assert!(refused.code() == 69 && refused.stderr.contains("upgrade"), "{refused:?}");
         return;
     }
     let old = |line: &str| {
-        let mut command = world.prepare(Command::new(old_program));
+        let mut command = world.prepare(Command::new(&other.program));
         command.args(line.split(' '));
         Running::start(command).finish()
     };

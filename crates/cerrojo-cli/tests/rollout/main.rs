@@ -65,7 +65,7 @@ fn main() -> ExitCode {
             take_turns(&world, &old.program);
             // The shares are tested here too, so that no server is started twice.
             shares::beside(&world, &old, &name);
-            jobs::beside(&world, &old.program, &name);
+            jobs::beside(&world, &old, &name);
             Ok(())
         };
         let is_ignored = released.is_none() || !is_there;
@@ -103,6 +103,8 @@ struct Release {
     has_buckets: bool,
     /// Both `serve` and the store `http:`.
     has_server: bool,
+    /// Jobs that run once. The program of today's packages is tested here too.
+    has_jobs: bool,
 }
 
 impl Release {
@@ -118,6 +120,7 @@ impl Release {
                 .contains("--shared"),
             has_buckets: run(&["store", "init"]).status.success(),
             has_server: run(&["serve", "--help"]).status.success(),
+            has_jobs: run(&["jobs", "--help"]).status.success(),
             program,
         };
         // These features came in one release. A probe that fails for another reason must not leave tests out.
