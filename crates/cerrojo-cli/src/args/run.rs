@@ -23,8 +23,8 @@ use crate::{
 ///
 /// With --once-at or --once-per, one machine runs the command for each scheduled time, and the others exit with 0. With
 /// --wait they wait for its end, and exit as it did. Without it they exit with 75 if an earlier period still runs, or if the
-/// holder has recorded no run after 10 s; -n does not shorten that. With any --once option, exit code 0 after TERM, INT or
-/// QUIT counts as a failure, with code 143.
+/// holder has recorded no run after 10 s; -n does not shorten that. With any --once option, exit code 0 after cerrojo gets
+/// TERM, INT or QUIT counts as a failure, with code 143.
 ///
 /// Without a command, it holds the lock until it gets INT, TERM, HUP or QUIT, and then exits with 0.
 #[derive(Debug, clap::Args)]

@@ -62,7 +62,9 @@ fn check(job: &JobInfo, max_age: Duration, output: Output) -> Result<Exit, Failu
         // On a store without a clock, one run with a wrong clock would otherwise silence this check for as long as it is ahead.
         Some((end, _)) if end.since(now) > max_age || period > Some(now + Occasion::AHEAD_MAX) => (
             false,
-            format!("the last success of {name}, at {end}, is from the future: check the clocks"),
+            format!(
+                "the last success of {name} has its period or its end in the future: check the clocks"
+            ),
         ),
         Some((_, age)) if age > max_age => (
             false,
