@@ -283,21 +283,6 @@ fn a_loss_needs_an_end_or_an_outage_that_the_lease_need_not_survive() {
 }
 
 #[test]
-fn two_releases_at_once_may_split_the_nodes_and_both_be_refused() {
-    let released = |servers: &[&str], script: Script, second, second_ms| {
-        let script = script.call("a", Op::Release, [10, 20], Outcome::Refused);
-        let script = script.call(second, Op::Release, [second_ms, 30], Outcome::Refused);
-        story_on(servers, script).told("a", Told::Lost, [0, 31]).broken()
-    };
-    let nodes = ["A", "B", "C"];
-    assert_eq!(released(&nodes, held(), "x/a", 15), []);
-    assert_eq!(released(&nodes, held(), "x/a", 25), [NeedlessLoss]);
-    assert_eq!(released(&nodes, held(), "x/b", 15), [NeedlessLoss]);
-    assert_eq!(released(&[SERVER], held(), "x/a", 15), [NeedlessLoss]);
-    assert_eq!(released(&nodes, held().token(1), "x/a", 15), [NeedlessLoss]);
-}
-
-#[test]
 fn an_outage_that_a_lease_has_survived_is_no_reason_for_a_later_loss() {
     let renew = |script: Script, ms| script.ok("a", Op::Renew, [ms, ms + 1]);
     let kept = (1..20).map(|third| third * 10_000).fold(held_for(30_000), renew);

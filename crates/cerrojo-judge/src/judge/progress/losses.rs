@@ -72,7 +72,6 @@ impl<'a> Losses<'a> {
             // A release that is sent twice is refused the second time.
             (Op::Release, Outcome::Refused) => {
                 troubles.may_fail(&it.ask.client, self.lock.deaths.window(it))
-                    || self.may_split_nodes(it, troubles)
             }
             (Op::Release, _) => true,
             (Op::Acquire | Op::Resume, _) => {
@@ -83,17 +82,6 @@ impl<'a> Losses<'a> {
         calls.iter().take_while(|it| it.ask.at_ns <= by_ns).any(ends)
             || troubles.losses.meeting(life).next().is_some()
             || self.was_broken(call.owner().unwrap_or_default(), life, troubles)
-    }
-
-    /// Whether another release of the same lease ran at the same time. On Redlock each may then free a minority of the nodes.
-    fn may_split_nodes(&self, release: &Call, troubles: &Troubles<'_>) -> bool {
-        let mut beside = self.calls.meeting(self.lock.deaths.window(release));
-        let calls = self.of_owner(release);
-        calls.iter().any(|it| it.success().is_some())
-            && is_by_majority(calls, troubles)
-            && beside.any(|(_, it)| {
-                it.ask.op == Op::Release && it.owner() == release.owner() && it.line != release.line
-            })
     }
 
     fn was_broken(&self, owner: &str, during: Interval, troubles: &Troubles<'_>) -> bool {
@@ -156,7 +144,8 @@ impl<'a> Losses<'a> {
         // An owner that has released may acquire again.
         let mut calls = calls.rsplit(|it| is_release(it, Outcome::Ok)).next()?;
         // Redlock shows the end of a majority of the nodes, and only some of them may have the longer lease.
-        let is_by_majority = is_by_majority(calls, troubles);
+        let is_by_majority = troubles.has_several_servers
+            && calls.iter().filter_map(|it| it.success()).all(|answer| answer.token.is_none());
         // A release with an unknown outcome may have reached one node. What is promised after that call's end still counts.
         let in_doubt = calls.iter().filter(|it| is_by_majority && is_release(it, Outcome::Unknown));
         if let Some(ended_ns) = in_doubt.map(|it| self.lock.deaths.window(it).1).max() {
@@ -173,12 +162,6 @@ impl<'a> Losses<'a> {
     fn of_owner(&self, call: &Call) -> &[&'a Call] {
         self.by_owner.get(call.owner().unwrap_or_default()).map_or(&[], Vec::as_slice)
     }
-}
-
-/// Whether these calls are about a lease of Redlock, which has several servers and no tokens.
-fn is_by_majority(calls: &[&Call], troubles: &Troubles<'_>) -> bool {
-    troubles.has_several_servers
-        && calls.iter().filter_map(|it| it.success()).all(|answer| answer.token.is_none())
 }
 
 /// The latest end that the answers up to that time have given a lease, and the call that gave it.
