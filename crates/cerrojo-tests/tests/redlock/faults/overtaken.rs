@@ -3,6 +3,7 @@
 use cerrojo::{
     Break, ErrorKind, LeaseState, LockName, Locker, OwnerId, Share, clock, spi::Request,
 };
+use cerrojo_testbed::Direction;
 use cerrojo_tests::{
     LONG, Outcome, eventually,
     faults::{
@@ -28,6 +29,12 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("a_break_takes_nothing_from_who_enters_before_a_slow_node_has_answered", slow_break),
         // Proves: unknown-outcome
         test("a_holder_that_was_frozen_past_its_validity_releases_nothing", frozen_holder),
+        test("one_of_two_releases_at_once_succeeds_if_all_three_nodes_have_the_lease", || {
+            two_releases(3, None)
+        }),
+        test("two_releases_that_each_free_a_minority_are_both_lost_and_end_the_lease", || {
+            two_releases(2, Some(ErrorKind::Lost))
+        }),
         // Proves: breaking
         test("renewals_do_not_outrun_a_slow_break", || outrun(Share::Exclusive, Break::Now)),
         test("renewals_do_not_outrun_a_slow_break_of_a_reader", || {
@@ -118,6 +125,26 @@ async fn standing(fleet: &Fleet, locks: &Locks, share: Share) -> Outcome<(LockNa
     guard.detach().await?;
     eventually("held everywhere", || Ok(fleet.keys("a") == 3)).await?;
     Ok(lease)
+}
+
+/// The lease is on `nodes` of the three. The slow release frees the first node, and the quick one frees the rest.
+async fn two_releases(nodes: usize, quick_gets: Option<ErrorKind>) -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let slow = connect(&fleet.url("node_limit_ms=30000&call_limit_ms=30000")).await?;
+    let quick = Locker::new(fleet.past_proxy().await?);
+    let (name, owner) = standing(&fleet, &slow, Share::Exclusive).await?;
+    for node in &fleet.nodes[nodes..] {
+        node.server.command(&["DEL", &key("a")])?;
+    }
+    fleet.nodes[1..].iter().try_for_each(|node| node.proxy.hold(Direction::ToServer))?;
+    let of = name.clone();
+    let releasing = tokio::spawn(async move { slow.release(&of, owner).await });
+    eventually("the first node is free", || Ok(fleet.keys("a") == nodes - 1)).await?;
+    assert_eq!(kind(quick.release(&name, owner).await), quick_gets);
+    fleet.held_nowhere("a").await?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.flow(Direction::ToServer))?;
+    assert_eq!(kind(releasing.await?), Some(ErrorKind::Lost));
+    Ok(quick.try_acquire("a").await?.release().await?)
 }
 
 /// Each breaker has only one of the nodes, so the test decides when the break arrives there.
