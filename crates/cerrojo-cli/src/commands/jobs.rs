@@ -57,14 +57,14 @@ fn print_runs(job: &JobInfo, output: Output) -> Result<Exit, Failure> {
 fn check(job: &JobInfo, max_age: Duration, output: Output) -> Result<Exit, Failure> {
     let (name, now, end) = (&job.name, job.now(), job.last_success().and_then(|run| run.ended_at));
     let period = job.last_success().and_then(|run| run.occasion.period());
-    let (is_recent, text) = match end.map(|end| (end, now.since(end))) {
+    // On a store without a clock, one run with a wrong clock would otherwise silence this check for as long as it is ahead.
+    let ahead = period.filter(|period| *period > now + Occasion::AHEAD_MAX);
+    let ahead = ahead.or(end.filter(|end| end.since(now) > max_age));
+    let (is_recent, text) = match end.map(|end| (ahead, now.since(end))) {
         None => (false, format!("{name} has no recorded success")),
-        // On a store without a clock, one run with a wrong clock would otherwise silence this check for as long as it is ahead.
-        Some((end, _)) if end.since(now) > max_age || period > Some(now + Occasion::AHEAD_MAX) => (
+        Some((Some(time), _)) => (
             false,
-            format!(
-                "the last success of {name} has its period or its end in the future: check the clocks"
-            ),
+            format!("the last success of {name} is dated {time}, in the future: check the clocks"),
         ),
         Some((_, age)) if age > max_age => (
             false,

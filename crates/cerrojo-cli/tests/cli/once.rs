@@ -226,11 +226,17 @@ fn the_error_after_a_clock_a_year_ahead_names_the_command_that_repairs_it() {
 
 #[test]
 fn the_check_fails_for_a_period_in_the_future_and_not_for_a_clock_a_little_ahead() {
-    for (schedule, code) in [(NIGHTLY, 0), ("--once-per=1h", 1)] {
+    for (schedule, max_age, code, said) in [
+        (NIGHTLY, "25h", 0, "x last succeeded"),
+        ("--once-per=1h", "25h", 1, "is dated 2027-01-02T06:00:00Z, in the future"),
+        ("--once-for=v1", "1h", 1, "is dated 2027-01-02T06:0"),
+    ] {
         let machines = Machines::new();
         machines.at("2027-01-02T06:00:00Z").run(&[schedule], 0);
-        let check = ["jobs", "check", "x", "--max-age=25h"];
-        machines.at("2027-01-02T02:31:00Z").command(&check).finish().assert_code(code);
+        let check = ["jobs", "check", "x", "--max-age", max_age];
+        let checked = machines.at("2027-01-02T02:31:00Z").command(&check).finish();
+        assert!(checked.stdout.contains(said), "{said}: {}", checked.stdout);
+        checked.assert_code(code);
     }
 }
 
