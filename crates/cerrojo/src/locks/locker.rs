@@ -337,7 +337,8 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] when this owner did not hold `name`; otherwise it is unknown.
+    /// [`ErrorKind::Lost`] when this owner did not hold `name`; otherwise it is unknown. On Redlock, several releases of
+    /// one lease at once can end it and all get `Lost`.
     ///
     /// # Cancel safety
     ///

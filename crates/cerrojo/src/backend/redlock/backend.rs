@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    ballot::{Late, Tally},
+    ballot::Late,
     client::{QueueAction, RedlockClient, RedlockLease, Release},
     config::{self, Builder, Settings, check, parse},
     node::{Version, VersionMatch},
-    round::{QueueEntry, next_owner},
+    round::{Failed, QueueEntry, next_owner},
     summary::{Status, Summary},
 };
 use crate::{
@@ -100,7 +100,9 @@ impl Redlock {
                 let leave = Box::pin(self.leave(request, owner, &waiting, &failed.late));
                 let by_now = Box::pin(self.holder_by_now(request, &waiting));
                 let ((), by_now) = tokio::join!(leave, by_now);
-                return self.refused(request, failed.tally, by_now?);
+                // An error of the read must not hide that the outcome is unknown.
+                let by_now = if failed.may_block { by_now.unwrap_or(None) } else { by_now? };
+                return self.refused(request, failed, by_now);
             }
             // A named owner must find its grant again. The renewal above protects it from the late release of an earlier round.
             if !request.is_owner_shared() {
@@ -173,7 +175,7 @@ impl Redlock {
     fn refused(
         &self,
         request: &Request,
-        tally: Tally,
+        Failed { tally, may_block, .. }: Failed,
         by_now: Option<Option<HolderInfo>>,
     ) -> Result<Acquired<RedlockLease>> {
         let format = self.inner.format;
@@ -183,13 +185,14 @@ impl Redlock {
         });
         let is_split = holder.is_none() && tally.is_split(format.owner_len());
         let summary = tally.summary();
+        let kind = if may_block { ErrorKind::Indeterminate } else { ErrorKind::Unavailable };
         if is_split && !request.is_cancelled() {
-            return Err(unavailable(request.name(), "no client has a majority; ", summary));
+            return Err(not_acquired(kind, request.name(), "no client has a majority; ", summary));
         }
         if summary.status == Status::Conflicted {
             return Ok(Acquired::Refused(Refusal::by(holder).because(summary)));
         }
-        Err(unavailable(request.name(), "", summary))
+        Err(not_acquired(kind, request.name(), "", summary))
     }
 }
 
@@ -198,9 +201,9 @@ fn unconfirmed(request: &Request, error: Error) -> Error {
     Error::new(ErrorKind::Indeterminate, message).with_source(error)
 }
 
-fn unavailable(name: &LockName, why: &str, summary: Summary) -> Error {
+fn not_acquired(kind: ErrorKind, name: &LockName, why: &str, summary: Summary) -> Error {
     let message = format!("redlock: `{name}` could not be acquired: {why}{summary}");
-    Error::new(ErrorKind::Unavailable, message).with_source(summary)
+    Error::new(kind, message).with_source(summary)
 }
 
 impl Builder {

@@ -10,7 +10,7 @@ use super::{
     summary::{Failure, Status, Summary},
 };
 use crate::{
-    Share,
+    ErrorKind, Share,
     backend::redis::{error::RedisError, format::LockState},
     clock::{self, Instant},
     net::error::StoreError,
@@ -24,6 +24,11 @@ pub(super) struct Nodes(pub(super) usize);
 impl Nodes {
     pub(super) fn quorum(self) -> usize {
         self.0 / 2 + 1
+    }
+
+    /// Whether the others are no majority without so many nodes.
+    pub(super) fn is_blocked_by(self, count: usize) -> bool {
+        count > self.0 - self.quorum()
     }
 
     /// The first answer about an owner that holds the lock on a majority.
@@ -137,8 +142,7 @@ impl YesOrNo {
 
     /// True with a majority for yes; false once that is impossible.
     pub(super) fn answer(&self) -> Option<bool> {
-        let quorum = self.nodes.quorum();
-        match (self.yes >= quorum, self.no.len() > self.nodes.0 - quorum) {
+        match (self.yes >= self.nodes.quorum(), self.nodes.is_blocked_by(self.no.len())) {
             (true, _) => Some(true),
             (false, true) => Some(false),
             (false, false) => None,
@@ -152,6 +156,8 @@ pub(super) struct Tally {
     nodes: Nodes,
     /// The numbers of the nodes that voted.
     pub(super) voted: Vec<usize>,
+    /// The numbers of the nodes that certainly did not store the lease.
+    untouched: Vec<usize>,
     pub(super) acquired: usize,
     /// The shares that the owner had already, on some of those nodes.
     found: Vec<Share>,
@@ -167,6 +173,7 @@ impl Tally {
         Self {
             nodes,
             voted: Vec::new(),
+            untouched: Vec::new(),
             acquired: 0,
             found: Vec::new(),
             conflicts: Vec::new(),
@@ -177,6 +184,9 @@ impl Tally {
 
     /// Counts a vote. True: the round is decided.
     pub(super) fn count(&mut self, number: usize, endpoint: &str, vote: Vote) -> bool {
+        if !may_be_stored(&vote) {
+            self.untouched.push(number);
+        }
         match vote {
             Vote::Acquired => self.acquired += 1,
             Vote::Found(share) => {
@@ -214,6 +224,11 @@ impl Tally {
 
     pub(super) fn has_quorum(&self) -> bool {
         self.acquired >= self.nodes.quorum()
+    }
+
+    /// The numbers of the nodes that may have stored the lease.
+    pub(super) fn touched(&self) -> Vec<usize> {
+        (0..self.nodes.0).filter(|number| !self.untouched.contains(number)).collect()
     }
 
     /// In how many ms a majority is free, unless the holder renews. Our own votes count as free.
@@ -267,6 +282,16 @@ impl Tally {
             false => Status::NoQuorum,
         };
         Summary { status, acquired, conflicted, failures }
+    }
+}
+
+fn may_be_stored(vote: &Vote) -> bool {
+    match vote {
+        Vote::Acquired | Vote::Found(_) => true,
+        Vote::Failed(Reason::Error(error)) => error.kind() == ErrorKind::Indeterminate,
+        Vote::Failed(Reason::QuarantinedUntil(_))
+        | Vote::Conflicted(_)
+        | Vote::BehindWriter(..) => false,
     }
 }
 

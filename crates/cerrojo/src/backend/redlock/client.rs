@@ -1,6 +1,10 @@
 //! The state that all clones of a store share, its leases, and their calls to all nodes: renew, downgrade and release.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::{HashSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::FutureExt;
 use redis::Cmd;
@@ -29,7 +33,7 @@ use crate::{
         timing::millis,
     },
     clock::Instant,
-    runtime::mutex::Mutex,
+    runtime::{mutex::Mutex, on_drop::OnDrop},
     spi::{
         Lease, Request, not_held,
         terms::{Terms, lost_unless, methods_from_terms},
@@ -54,6 +58,8 @@ pub(super) struct RedlockClient {
     pub(super) call_limit: Duration,
     /// The owners that were released, newest first.
     spent: Mutex<VecDeque<OwnerId>>,
+    /// The owners whose release is being retried. `spent` may forget them too early.
+    withdrawing: Mutex<HashSet<OwnerId>>,
 }
 
 /// The parameters of a release.
@@ -72,6 +78,8 @@ pub(super) struct Release<'a> {
 pub(super) enum QueueAction<'a> {
     /// Keep the entry and wake no waiter: the caller tries again.
     Stay,
+    /// Keep all entries, and wake the first waiter.
+    Wake,
     /// Remove this entry, if any, and wake the first waiter.
     Leave(Option<&'a [u8]>),
 }
@@ -107,6 +115,7 @@ impl RedlockClient {
             settings,
             configs,
             spent: Mutex::default(),
+            withdrawing: Mutex::default(),
         })
     }
 
@@ -146,6 +155,8 @@ impl RedlockClient {
     fn node_release(&self, name: &LockName, owner: OwnerId, then: QueueAction<'_>) -> NodeRelease {
         let (queue_id, then) = match then {
             QueueAction::Stay => (Vec::new(), "hush"),
+            // No entry has this id. Without an id, the node would remove the owner's entry.
+            QueueAction::Wake => (b"-".to_vec(), "call"),
             QueueAction::Leave(queue_id) => (queue_id.unwrap_or_default().to_vec(), "call"),
         };
         NodeRelease { keys: self.keys(name), owner: self.format.owner(owner), queue_id, then }
@@ -337,8 +348,20 @@ impl RedlockClient {
 
     /// An owner that was released never acquires again, unless another process has named it.
     pub(super) fn owner_of_round(&self, request: &Request) -> OwnerId {
-        let is_spent = !request.is_owner_shared() && self.spent.lock().contains(&request.owner());
-        if is_spent { OwnerId::random() } else { request.owner() }
+        let owner = request.owner();
+        let is_spent =
+            || self.withdrawing.lock().contains(&owner) || self.spent.lock().contains(&owner);
+        if !request.is_owner_shared() && is_spent() { OwnerId::random() } else { owner }
+    }
+
+    /// The owner counts as released at least until the result is dropped.
+    pub(super) fn keep_spent(self: &Arc<Self>, owner: OwnerId) -> impl Send + use<> {
+        self.withdrawing.lock().insert(owner);
+        let client = Arc::clone(self);
+        OnDrop::new(move || {
+            client.note_spent(owner);
+            client.withdrawing.lock().remove(&owner);
+        })
     }
 
     pub(super) fn note_spent(&self, owner: OwnerId) {

@@ -2,21 +2,24 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::StreamExt;
+
 use super::{
     ballot::{Late, Tally, finish_in_background, until_decided},
     client::{QueueAction, RedlockClient, RedlockLease, Release},
     node::{Version, VersionMatch},
 };
 use crate::{
-    Drift, OwnerId, Result, Ttl,
+    Drift, LockName, OwnerId, Result, Ttl,
     backend::redis::{
         Format,
         format::shown,
         timing::{POLL, next_tick},
     },
-    clock::Instant,
+    clock::{self, Instant},
     runtime::{
         backoff::{Backoff, Pauses},
+        process::spawn_confined,
         rng,
     },
     spi::{Request, terms::Terms, waiters::Waiter},
@@ -24,6 +27,8 @@ use crate::{
 
 /// The pause after a round without a winner, at first and at most. Slow rounds get up to four times as long.
 const RETRY: Pauses = Pauses::millis(1, 250);
+/// The pauses between the attempts to release a failed round.
+const RELEASE_RETRY: Pauses = Pauses::millis(100, 2_000);
 /// While a node is in quarantine: how often a waiter checks whether a failed node is back.
 const BACK: Duration = Duration::from_secs(1);
 
@@ -39,6 +44,8 @@ pub(super) struct QueueEntry {
 pub(super) struct Failed {
     pub(super) tally: Tally,
     pub(super) late: Late,
+    /// Whether its votes may still be on enough nodes to block the lock.
+    pub(super) may_block: bool,
     took: Duration,
 }
 
@@ -85,8 +92,17 @@ impl RedlockClient {
             });
         }
         let took = Instant::now().since(counted_from);
-        self.withdraw(request, owner, &late).await;
-        Err(Failed { tally, late, took })
+        let left = self.withdraw(request, owner, &late, tally.touched()).await;
+        let may_block = self.count().is_blocked_by(left.len());
+        // A shared owner finds these votes when it asks again, or releases them itself.
+        if may_block && !request.is_owner_shared() {
+            let (client, name, spent) = (Arc::clone(self), name.clone(), self.keep_spent(owner));
+            spawn_confined(async move {
+                client.withdraw_later(&name, owner, ttl, left).await;
+                drop(spent);
+            });
+        }
+        Err(Failed { tally, late, may_block, took })
     }
 
     /// Whether enough is left of the validity to be used.
@@ -98,8 +114,15 @@ impl RedlockClient {
 
     /// Releases a failed round on all nodes, on each after its vote.
     ///
-    /// Waits for the nodes that voted, so that the next round does not conflict with this one.
-    async fn withdraw(&self, request: &Request, owner: OwnerId, late: &Late) {
+    /// Waits for the nodes that voted, so that the next round does not conflict with this one. Returns those of `touched` that
+    /// may still have the vote.
+    async fn withdraw(
+        &self,
+        request: &Request,
+        owner: OwnerId,
+        late: &Late,
+        mut touched: Vec<usize>,
+    ) -> Vec<usize> {
         if owner == request.owner() {
             self.note_spent(owner);
         }
@@ -114,7 +137,37 @@ impl RedlockClient {
             (0..self.nodes.len()).partition(|number| late.has_voted(*number));
         finish_in_background(self.ask_to_release(others, release.clone()));
         let mut voters = self.ask_to_release(voters, release);
-        until_decided(&mut voters, |_, _| false).await;
+        while let Some((number, answer)) = voters.next().await {
+            touched.retain(|other| *other != number || answer.is_err());
+        }
+        touched
+    }
+
+    /// Retries the release on these nodes with [`RELEASE_RETRY`], until the votes have expired. The keeper cannot do that: it does
+    /// not know the owners of the rounds.
+    async fn withdraw_later(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        ttl: Ttl,
+        mut left: Vec<usize>,
+    ) {
+        // Until then, a request from a broken connection may still arrive and be granted.
+        let deadline = Instant::now() + self.limit(ttl);
+        // Another process may name this owner meanwhile. Its grant is renewed, and stays.
+        let (which, late) = (VersionMatch::Only(Version::first()), &Late::default());
+        let release = Release { which, name, owner, ttl, then: QueueAction::Wake, late };
+        let mut backoff = Backoff::default();
+        while !left.is_empty() && Instant::now() < deadline + ttl.get() {
+            clock::sleep(backoff.next(RELEASE_RETRY)).await;
+            let may_arrive = Instant::now() < deadline;
+            let mut asked = self.ask_to_release(std::mem::take(&mut left), release.clone());
+            while let Some((number, answer)) = asked.next().await {
+                if !answer.is_ok_and(|was_there| was_there || !may_arrive) {
+                    left.push(number);
+                }
+            }
+        }
     }
 }
 
