@@ -5,6 +5,7 @@ pub(crate) mod child;
 mod connecting;
 mod grace;
 mod leftovers;
+mod lost_votes;
 mod one_bad;
 mod overtaken;
 mod quorum;
@@ -26,6 +27,7 @@ fn tests() -> impl Iterator<Item = Trial> {
         connecting::tests(),
         grace::tests(),
         leftovers::tests(),
+        lost_votes::tests(),
         one_bad::tests(),
         faults::overtaken::tests::<site::Fleet>(&()),
         overtaken::tests(),

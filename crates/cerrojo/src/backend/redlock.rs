@@ -25,7 +25,7 @@
 //! # Rounds, renewals and releases
 //!
 //! A *round* asks all nodes for their votes, and ends when the missing answers cannot change the result. A failed round is released
-//! on all nodes. If its votes may remain on enough nodes to block the lock, a task retries that release until they expire.
+//! on all nodes. If its votes may remain on nodes that a majority needs, a task retries that release until they expire.
 //! The next round has a new owner, so that a late release cannot remove its grant. A waiter's queue entry has a
 //! separate id, and keeps its position over all rounds.
 //!

@@ -18,6 +18,8 @@ pub enum ErrorKind {
     /// The lease is not ours any more. Stop touching the resource.
     Lost,
     /// The store could not be asked, and nothing was done. Safe to try again.
+    ///
+    /// A wait reports its last attempt. If an earlier one may have been granted, the locker releases that grant in the background.
     Unavailable,
     /// The request may or may not have taken effect. Assume the worse of the two.
     Indeterminate,

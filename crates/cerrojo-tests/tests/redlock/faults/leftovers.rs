@@ -1,19 +1,9 @@
 //! A round that fails or arrives late leaves no key behind.
 
-use cerrojo::{
-    ErrorKind, Locker, OwnerId, OwnerOrigin,
-    backend::redlock::{Failure, Redlock, Status},
-    clock,
-    spi::{Backend, Lease, Request},
-};
+use cerrojo::{ErrorKind, OwnerOrigin, backend::redlock::Status, clock, spi::Request};
 use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_tests::{
-    LONG, Outcome, check_error, eventually,
-    faults::overtaken::{HOUR_MS, granted},
-    kind, let_go, millis, test, ttl,
-};
+use cerrojo_tests::{LONG, Outcome, check_error, eventually, kind, let_go, millis, test, ttl};
 use libtest_mimic::Trial;
-use tokio::task::JoinHandle;
 
 use super::site::{Fleet, Node, connect, key, refused};
 
@@ -36,14 +26,6 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("a_grant_by_a_connection_that_comes_late_is_given_back", late_connection),
         // Proves: clean-up
         test("a_grant_by_a_script_that_is_sent_again_is_given_back", late_script),
-        // Proves: unknown-outcome
-        test("votes_whose_answers_are_lost_are_reported_as_unknown_and_given_back", lost_votes),
-        // Proves: unknown-outcome
-        test("a_waiter_does_not_wait_for_its_own_votes_whose_answers_were_lost", lost_by_waiter),
-        test(
-            "an_owner_gets_no_grant_while_the_release_of_its_votes_is_retried",
-            owner_is_not_reused,
-        ),
         // Proves: time-limits
         test("connection_refused_is_told_within_the_deadline", refused_in_time),
         // Proves: arrival-order, clean-up
@@ -217,67 +199,6 @@ async fn late_script() -> Outcome {
     locks.acquire("a").ttl(ttl(60_000)).wait(LONG).await?.release().await?;
     fleet.nodes[2].proxy.delay(Direction::ToClient, millis(0))?;
     stays_free(&fleet).await
-}
-
-/// All nodes vote for `ask`, and are cut off before they answer. Returns once the first release has failed.
-async fn unheard<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
-    fleet: &Fleet,
-    ask: impl FnOnce(Redlock) -> F,
-) -> Outcome<(Redlock, JoinHandle<T>)> {
-    let url = fleet.url("ttl_max_ms=3600000&node_limit_ms=30000&call_limit_ms=30000");
-    let store = Redlock::connect(&url).await?;
-    let locks = Locker::new(store.clone());
-    let warm = locks.acquire("b").wait(LONG).await?;
-    fleet.held_everywhere("b", &warm).await?;
-    warm.release().await?;
-    fleet.held_nowhere("b").await?;
-    fleet.nodes.iter().try_for_each(|node| node.proxy.hold(Direction::ToClient))?;
-    let asking = tokio::spawn(ask(store.clone()));
-    eventually("all nodes have voted", || Ok(fleet.keys("a") == 3)).await?;
-    fleet.nodes.iter().try_for_each(Node::go_down)?;
-    let is_refused = |node: &Failure| node.why.contains("cannot connect");
-    while !refused(&locks, "b", Status::NoQuorum).await?.failures.iter().all(is_refused) {
-        clock::sleep(millis(10)).await;
-    }
-    Ok((store, asking))
-}
-
-async fn lost_votes() -> Outcome {
-    let fleet = Fleet::start(3)?;
-    let ask = async |store: Redlock| Locker::new(store).try_acquire("a").ttl(ttl(HOUR_MS)).await;
-    let (_, asking) = unheard(&fleet, ask).await?;
-    assert_eq!(kind(asking.await?), Some(ErrorKind::Indeterminate));
-    fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
-    fleet.held_nowhere("a").await
-}
-
-/// The next round has another owner id, so it does not find these votes as its own.
-async fn lost_by_waiter() -> Outcome {
-    let fleet = Fleet::start(3)?;
-    let ask =
-        async |store: Redlock| Locker::new(store).acquire("a").ttl(ttl(HOUR_MS)).wait(LONG).await;
-    let (_, asking) = unheard(&fleet, ask).await?;
-    fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
-    asking.await??.release().await?;
-    fleet.held_nowhere("a").await
-}
-
-/// A retried release would end such a grant. One node stays down, so the retries go on.
-async fn owner_is_not_reused() -> Outcome {
-    let fleet = Fleet::start(3)?;
-    let request = Request::new("a".parse()?, ttl(HOUR_MS));
-    let first = request.clone();
-    let ask = async move |store: Redlock| store.acquire(&first).await;
-    let (store, asking) = unheard(&fleet, ask).await?;
-    assert_eq!(kind(asking.await?), Some(ErrorKind::Indeterminate));
-    // More than the client remembers of its released owners.
-    for _ in 0..1_100 {
-        assert!(store.release(request.name(), OwnerId::random()).await.is_err());
-    }
-    fleet.nodes[1..].iter().try_for_each(|node| node.proxy.heal())?;
-    eventually("two nodes are free", || Ok(fleet.keys("a") == 1)).await?;
-    assert_ne!(granted(&store, &request).await?.owner(), request.owner());
-    Ok(())
 }
 
 async fn refused_in_time() -> Outcome {

@@ -249,8 +249,7 @@ impl Backend for Redlock {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        self.inner.note_spent(owner);
-        self.inner.release_by_owner(name, owner, VersionMatch::Any).await
+        self.inner.give_back(name, owner).await
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<RedlockLease> {

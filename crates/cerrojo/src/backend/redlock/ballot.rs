@@ -26,11 +26,6 @@ impl Nodes {
         self.0 / 2 + 1
     }
 
-    /// Whether the others are no majority without so many nodes.
-    pub(super) fn is_blocked_by(self, count: usize) -> bool {
-        count > self.0 - self.quorum()
-    }
-
     /// The first answer about an owner that holds the lock on a majority.
     pub(super) fn majority(self, seen: &[LockState], owner_len: usize) -> Option<&LockState> {
         let count = |owner| seen.iter().filter(|other| other.owner(owner_len) == owner).count();
@@ -142,7 +137,8 @@ impl YesOrNo {
 
     /// True with a majority for yes; false once that is impossible.
     pub(super) fn answer(&self) -> Option<bool> {
-        match (self.yes >= self.nodes.quorum(), self.nodes.is_blocked_by(self.no.len())) {
+        let quorum = self.nodes.quorum();
+        match (self.yes >= quorum, self.no.len() > self.nodes.0 - quorum) {
             (true, _) => Some(true),
             (false, true) => Some(false),
             (false, false) => None,

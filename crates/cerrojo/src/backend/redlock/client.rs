@@ -1,12 +1,12 @@
 //! The state that all clones of a store share, its leases, and their calls to all nodes: renew, downgrade and release.
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::{HashMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::join_all};
 use redis::Cmd;
 
 use super::{
@@ -58,8 +58,8 @@ pub(super) struct RedlockClient {
     pub(super) call_limit: Duration,
     /// The owners that were released, newest first.
     spent: Mutex<VecDeque<OwnerId>>,
-    /// The owners whose release is being retried. `spent` may forget them too early.
-    withdrawing: Mutex<HashSet<OwnerId>>,
+    /// The owners of the rounds whose release is being retried, by the owner of their request.
+    withdrawing: Mutex<HashMap<OwnerId, Vec<OwnerId>>>,
 }
 
 /// The parameters of a release.
@@ -350,18 +350,39 @@ impl RedlockClient {
     pub(super) fn owner_of_round(&self, request: &Request) -> OwnerId {
         let owner = request.owner();
         let is_spent =
-            || self.withdrawing.lock().contains(&owner) || self.spent.lock().contains(&owner);
+            || self.withdrawing.lock().contains_key(&owner) || self.spent.lock().contains(&owner);
         if !request.is_owner_shared() && is_spent() { OwnerId::random() } else { owner }
     }
 
-    /// The owner counts as released at least until the result is dropped.
-    pub(super) fn keep_spent(self: &Arc<Self>, owner: OwnerId) -> impl Send + use<> {
-        self.withdrawing.lock().insert(owner);
+    /// Lists a round of this request until the result is dropped. Meanwhile the request's owner counts as released, even if
+    /// `spent` has forgotten it.
+    pub(super) fn note_withdrawing(
+        self: &Arc<Self>,
+        request: OwnerId,
+        round: OwnerId,
+    ) -> impl Send + use<> {
+        self.withdrawing.lock().entry(request).or_default().push(round);
         let client = Arc::clone(self);
         OnDrop::new(move || {
-            client.note_spent(owner);
-            client.withdrawing.lock().remove(&owner);
+            client.note_spent(request);
+            let mut withdrawing = client.withdrawing.lock();
+            let rounds = withdrawing.entry(request).or_default();
+            rounds.retain(|other| *other != round);
+            if rounds.is_empty() {
+                withdrawing.remove(&request);
+            }
         })
+    }
+
+    /// Releases this owner, and the rounds of its request that may have left votes. Its outcome is known only if all are.
+    pub(super) async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.note_spent(owner);
+        let rounds = self.withdrawing.lock().get(&owner).cloned().unwrap_or_default();
+        let release = |owner| self.release_by_owner(name, owner, VersionMatch::Any);
+        let others = join_all(rounds.into_iter().filter(|round| *round != owner).map(release));
+        let (own, others) = tokio::join!(release(owner), others);
+        let mut errors = others.into_iter().filter_map(Result::err);
+        errors.find(|error| error.kind() != ErrorKind::Lost).map_or(own, Err)
     }
 
     pub(super) fn note_spent(&self, owner: OwnerId) {

@@ -44,7 +44,7 @@ pub(super) struct QueueEntry {
 pub(super) struct Failed {
     pub(super) tally: Tally,
     pub(super) late: Late,
-    /// Whether its votes may still be on enough nodes to block the lock.
+    /// Whether its votes may remain, and the other nodes that have voted are no majority.
     pub(super) may_block: bool,
     took: Duration,
 }
@@ -93,13 +93,15 @@ impl RedlockClient {
         }
         let took = Instant::now().since(counted_from);
         let left = self.withdraw(request, owner, &late, tally.touched()).await;
-        let may_block = self.count().is_blocked_by(left.len());
+        let usable = tally.voted.iter().filter(|number| !left.contains(number)).count();
+        let may_block = !left.is_empty() && usable < self.count().quorum();
         // A shared owner finds these votes when it asks again, or releases them itself.
         if may_block && !request.is_owner_shared() {
-            let (client, name, spent) = (Arc::clone(self), name.clone(), self.keep_spent(owner));
+            let (client, name) = (Arc::clone(self), name.clone());
+            let noted = self.note_withdrawing(request.owner(), owner);
             spawn_confined(async move {
                 client.withdraw_later(&name, owner, ttl, left).await;
-                drop(spent);
+                drop(noted);
             });
         }
         Err(Failed { tally, late, may_block, took })
@@ -143,8 +145,8 @@ impl RedlockClient {
         touched
     }
 
-    /// Retries the release on these nodes with [`RELEASE_RETRY`], until the votes have expired. The keeper cannot do that: it does
-    /// not know the owners of the rounds.
+    /// Retries the release on these nodes with [`RELEASE_RETRY`], until the votes have expired. The keeper cleans up only
+    /// after a request has ended, and a waiter would wait for its own votes.
     async fn withdraw_later(
         &self,
         name: &LockName,
@@ -154,7 +156,7 @@ impl RedlockClient {
     ) {
         // Until then, a request from a broken connection may still arrive and be granted.
         let deadline = Instant::now() + self.limit(ttl);
-        // Another process may name this owner meanwhile. Its grant is renewed, and stays.
+        // As in `withdraw`, in case another process names this owner meanwhile.
         let (which, late) = (VersionMatch::Only(Version::first()), &Late::default());
         let release = Release { which, name, owner, ttl, then: QueueAction::Wake, late };
         let mut backoff = Backoff::default();

@@ -1,0 +1,152 @@
+//! Nodes that store a vote, and are cut off before they answer.
+
+use cerrojo::{
+    ErrorKind, Instant, Locker, OwnerId,
+    backend::redlock::{Redlock, Status},
+    clock,
+    spi::{Backend, Lease, Request},
+};
+use cerrojo_testbed::Direction;
+use cerrojo_tests::{
+    LONG, Outcome, eventually,
+    faults::overtaken::{HOUR_MS, granted},
+    kind, millis, test, ttl,
+};
+use libtest_mimic::Trial;
+use tokio::task::JoinHandle;
+
+use super::site::{Fleet, Node, refused};
+
+/// No vote expires and no call times out during a test.
+const PATIENT: &str = "ttl_max_ms=3600000&node_limit_ms=30000&call_limit_ms=30000";
+
+pub(crate) fn tests() -> Vec<Trial> {
+    vec![
+        // Proves: unknown-outcome
+        test("votes_whose_answers_are_lost_are_reported_as_unknown_and_given_back", lost_votes),
+        // Proves: unknown-outcome
+        test("a_waiter_does_not_wait_for_its_own_votes_whose_answers_were_lost", lost_by_waiter),
+        test(
+            "an_owner_gets_no_grant_while_the_release_of_its_votes_is_retried",
+            owner_is_not_reused,
+        ),
+        test("one_lost_vote_is_given_back_while_another_node_is_down", lost_vote_and_a_node_down),
+        test(
+            "the_clean_up_of_a_request_releases_the_votes_of_all_its_rounds",
+            give_back_of_a_later_round,
+        ),
+    ]
+}
+
+/// A client with a connection to each node.
+async fn patient(fleet: &Fleet) -> Outcome<Redlock> {
+    let store = Redlock::connect(&fleet.url(PATIENT)).await?;
+    let warm = Locker::new(store.clone()).acquire("b").wait(LONG).await?;
+    fleet.held_everywhere("b", &warm).await?;
+    warm.release().await?;
+    fleet.held_nowhere("b").await?;
+    Ok(store)
+}
+
+/// Cuts these nodes off, and waits until the client has failed to connect to each.
+async fn cut_off(store: &Redlock, nodes: &[Node]) -> Outcome {
+    nodes.iter().try_for_each(Node::go_down)?;
+    let (locks, end) = (Locker::new(store.clone()), Instant::now() + LONG);
+    loop {
+        let failures = refused(&locks, "b", Status::NoQuorum).await?.failures;
+        if failures.iter().all(|failure| failure.why.contains("cannot connect")) {
+            return Ok(());
+        }
+        assert!(Instant::now() < end, "{failures:?}");
+        clock::sleep(millis(10)).await;
+    }
+}
+
+/// All nodes vote for `ask`, and are cut off before they answer.
+async fn unheard<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    fleet: &Fleet,
+    store: &Redlock,
+    ask: impl FnOnce(Redlock) -> F,
+) -> Outcome<JoinHandle<T>> {
+    fleet.nodes.iter().try_for_each(|node| node.proxy.hold(Direction::ToClient))?;
+    let asking = tokio::spawn(ask(store.clone()));
+    eventually("all nodes have voted", || Ok(fleet.keys("a") == 3)).await?;
+    cut_off(store, &fleet.nodes).await?;
+    Ok(asking)
+}
+
+/// Leaves a round of this request on all nodes.
+async fn fail_unheard(fleet: &Fleet, store: &Redlock, request: Request) -> Outcome {
+    let ask = async move |store: Redlock| store.acquire(&request).await;
+    assert_eq!(kind(unheard(fleet, store, ask).await?.await?), Some(ErrorKind::Indeterminate));
+    Ok(())
+}
+
+async fn lost_votes() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let ask = async |store: Redlock| Locker::new(store).try_acquire("a").ttl(ttl(HOUR_MS)).await;
+    let asking = unheard(&fleet, &patient(&fleet).await?, ask).await?;
+    assert_eq!(kind(asking.await?), Some(ErrorKind::Indeterminate));
+    fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
+    fleet.held_nowhere("a").await
+}
+
+/// The next round has another owner id, so it does not find these votes as its own.
+async fn lost_by_waiter() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let ask =
+        async |store: Redlock| Locker::new(store).acquire("a").ttl(ttl(HOUR_MS)).wait(LONG).await;
+    let asking = unheard(&fleet, &patient(&fleet).await?, ask).await?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
+    asking.await??.release().await?;
+    fleet.held_nowhere("a").await
+}
+
+/// The two nodes that are up would be a majority without that vote.
+async fn lost_vote_and_a_node_down() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    fleet.nodes[0].go_down()?;
+    let store = Redlock::connect(&fleet.url(PATIENT)).await?;
+    let locks = Locker::new(store.clone());
+    locks.acquire("b").wait(LONG).await?.release().await?;
+    fleet.nodes[1].proxy.hold(Direction::ToClient)?;
+    let asking = tokio::spawn(async move { locks.try_acquire("a").ttl(ttl(HOUR_MS)).await });
+    eventually("two nodes have voted", || Ok(fleet.keys("a") == 2)).await?;
+    cut_off(&store, &fleet.nodes[..2]).await?;
+    assert_eq!(kind(asking.await?), Some(ErrorKind::Indeterminate));
+    fleet.nodes[1].proxy.heal()?;
+    fleet.held_nowhere("a").await
+}
+
+/// `close` waits until the keeper's `give_back` has a known outcome.
+async fn give_back_of_a_later_round() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = (patient(&fleet).await?, Request::new("a".parse()?, ttl(HOUR_MS)));
+    let give_back = async || kind(store.give_back(request.name(), request.owner()).await);
+    // So that the round has another owner.
+    assert_eq!(give_back().await, Some(ErrorKind::Lost));
+    fail_unheard(&fleet, &store, request.clone()).await?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
+    let end = Instant::now() + LONG;
+    while give_back().await == Some(ErrorKind::Indeterminate) && Instant::now() < end {
+        clock::sleep(millis(1)).await;
+    }
+    assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
+    Ok(())
+}
+
+/// A retried release would end such a grant. One node stays down, so the retries go on.
+async fn owner_is_not_reused() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let request = Request::new("a".parse()?, ttl(HOUR_MS));
+    let store = patient(&fleet).await?;
+    fail_unheard(&fleet, &store, request.clone()).await?;
+    // More than the client remembers of its released owners.
+    for _ in 0..1_100 {
+        assert!(store.release(request.name(), OwnerId::random()).await.is_err());
+    }
+    fleet.nodes[1..].iter().try_for_each(|node| node.proxy.heal())?;
+    eventually("two nodes are free", || Ok(fleet.keys("a") == 1)).await?;
+    assert_ne!(granted(&store, &request).await?.owner(), request.owner());
+    Ok(())
+}
