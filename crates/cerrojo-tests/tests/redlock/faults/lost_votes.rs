@@ -35,6 +35,7 @@ pub(crate) fn tests() -> Vec<Trial> {
             "the_clean_up_of_a_request_releases_the_votes_of_all_its_rounds",
             give_back_of_a_later_round,
         ),
+        test("lost_votes_that_another_process_has_renewed_stay", taken_over),
     ]
 }
 
@@ -118,20 +119,47 @@ async fn lost_vote_and_a_node_down() -> Outcome {
     fleet.held_nowhere("a").await
 }
 
-/// `close` waits until the keeper's `give_back` has a known outcome.
-async fn give_back_of_a_later_round() -> Outcome {
-    let fleet = Fleet::start(3)?;
-    let (store, request) = (patient(&fleet).await?, Request::new("a".parse()?, ttl(HOUR_MS)));
-    let give_back = async || kind(store.give_back(request.name(), request.owner()).await);
-    // So that the round has another owner.
-    assert_eq!(give_back().await, Some(ErrorKind::Lost));
-    fail_unheard(&fleet, &store, request.clone()).await?;
-    fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
+/// A request that has left a round with another owner on all nodes.
+async fn fail_in_later_round(fleet: &Fleet) -> Outcome<(Redlock, Request)> {
+    let (store, request) = (patient(fleet).await?, Request::new("a".parse()?, ttl(HOUR_MS)));
+    give_back(&store, &request).await;
+    fail_unheard(fleet, &store, request.clone()).await?;
+    Ok((store, request))
+}
+
+/// Retries until the outcome is known, as the keeper does. `close` waits for that.
+async fn give_back(store: &Redlock, request: &Request) {
     let end = Instant::now() + LONG;
-    while give_back().await == Some(ErrorKind::Indeterminate) && Instant::now() < end {
+    while kind(store.give_back(request.name(), request.owner()).await) != Some(ErrorKind::Lost) {
+        assert!(Instant::now() < end, "the outcome stays unknown");
         clock::sleep(millis(1)).await;
     }
+}
+
+async fn give_back_of_a_later_round() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = fail_in_later_round(&fleet).await?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
+    give_back(&store, &request).await;
     assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
+    Ok(())
+}
+
+/// One node stays down, so the client does not forget the round.
+async fn taken_over() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = fail_in_later_round(&fleet).await?;
+    let owner = fleet.nodes[0].owner_of("a")?.parse()?;
+    let others = Redlock::connect(&format!(
+        "redlock://{},{}?restart_grace_ms=0&{PATIENT}",
+        fleet.nodes[1].server.address(),
+        fleet.nodes[2].server.address()
+    ))
+    .await?;
+    others.renew(request.name(), owner, ttl(HOUR_MS)).await?;
+    fleet.nodes[1..].iter().try_for_each(|node| node.proxy.heal())?;
+    give_back(&store, &request).await;
+    assert_eq!(fleet.held_at("a", owner), 3);
     Ok(())
 }
 

@@ -378,9 +378,12 @@ impl RedlockClient {
     pub(super) async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.note_spent(owner);
         let rounds = self.withdrawing.lock().get(&owner).cloned().unwrap_or_default();
-        let release = |owner| self.release_by_owner(name, owner, VersionMatch::Any);
+        // A round that another process has taken over is renewed, and stays.
+        let release =
+            |round| self.release_by_owner(name, round, VersionMatch::Only(Version::first()));
         let others = join_all(rounds.into_iter().filter(|round| *round != owner).map(release));
-        let (own, others) = tokio::join!(release(owner), others);
+        let (own, others) =
+            tokio::join!(self.release_by_owner(name, owner, VersionMatch::Any), others);
         let mut errors = others.into_iter().filter_map(Result::err);
         errors.find(|error| error.kind() != ErrorKind::Lost).map_or(own, Err)
     }
