@@ -79,6 +79,8 @@ async fn all_down() -> Outcome {
     let fleet = Fleet::start(3)?;
     let locks = fleet.locks().await?;
     fleet.nodes.iter().try_for_each(Node::go_down)?;
+    // The first may still be sent on the old connections. Then its outcome is unknown.
+    refused(&locks, "b", Status::NoQuorum).await?;
     let error = locks.try_acquire("a").await.err().ok_or("granted")?;
     check_error(&error, &[ErrorKind::Unavailable], &["there is no quorum, since no node voted"])?;
     let summary = summary(&error)?;
