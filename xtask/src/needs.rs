@@ -43,7 +43,7 @@ const NEEDS: &[Need] = &[
     Need { packages: &["systemd"], program: "systemd-analyze", tests: "the systemd units" },
     Need { packages: &["curl"], program: "curl", tests: "the server, and the guides" },
     Need { packages: &["nginx-light"], program: "nginx", tests: "the server behind a proxy" },
-    Need { packages: &["strace"], program: "strace", tests: "a disk whose sync fails" },
+    Need { packages: &["strace"], program: "strace", tests: "system calls that fail or stall" },
     Need { packages: &["jq"], program: "jq", tests: "a script of the manual" },
     Need { packages: &["iproute2"], program: "ip", tests: "the server in a network of its own" },
     Need { packages: &["openssl"], program: "openssl", tests: "certificates and bearer tokens" },

@@ -99,9 +99,13 @@ impl GuardianHandle {
         start: &Start,
     ) -> Result<(), Failure> {
         let descriptors = [stdio::stdin(), stdio::stdout(), stdio::stderr()];
-        let sent = message::send(&self.orders, &Order::Assign(assignment));
-        sent.and_then(|()| message::send_with(&self.launcher, start, &descriptors))
-            .map_err(|error| Failure::system("cannot start the command", error))
+        let failure = |error| Failure::system("cannot start the command", error);
+        message::send(&self.orders, &Order::Assign(assignment)).map_err(failure)?;
+        match message::send_with(&self.launcher, start, &descriptors) {
+            // The guardian reports how the launcher has ended. It kills it if we were paused here until the end of the lease.
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            sent => sent.map_err(failure),
+        }
     }
 
     /// The next report, or `None` if the guardian is gone. Cancel safe.

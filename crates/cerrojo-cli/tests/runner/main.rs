@@ -47,6 +47,8 @@ fn main() -> ExitCode {
     let no_namespaces = need_namespaces().is_ignored();
     tests.extend([
         test("a_machine_without_proc_is_told_so", start::no_proc).with_ignored_flag(no_namespaces),
+        test("a_lease_that_ends_during_the_start_is_a_loss", start::paused_past_the_lease)
+            .with_ignored_flag(need("strace").is_ignored()),
         // Proves: runner
         test("the_first_process_of_a_container_releases_itself", release::first_process)
             .with_ignored_flag(no_namespaces || no_redis),

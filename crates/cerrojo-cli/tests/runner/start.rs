@@ -64,6 +64,15 @@ fn signal_at_the_launcher() {
     assert_ended_by_term(&run.finish());
 }
 
+/// The runner is paused after its message to the guardian, and before that to the launcher.
+pub(crate) fn paused_past_the_lease() {
+    let world = World::new();
+    let mut command = world.prepare(Command::new("strace"));
+    command.args(["-o", "trace", "-e", "trace=sendmsg", "-e", "inject=sendmsg:delay_enter=4s"]);
+    command.args([CERROJO, "run", "x", "--ttl=2s", "--"]).args(FOREVER);
+    Running::start(command).finish().assert_code(79);
+}
+
 fn signal_at_any_moment() {
     let world = World::new();
     for moment_ms in (0..60).step_by(2) {
