@@ -173,9 +173,12 @@ impl<'a> Runner<'a> {
         let environment = environment::of_command(held, job.names, job.store, job.run, self.group);
         let warnings = warn_of_failures(held, assignment.left_at_termination(), job.output);
         self.on_lost = job.on_lost;
+        self.guardian.assign(assignment)?;
+        // The guardian covers a pause from here on. During an earlier one, the lock may have passed to another holder.
+        held.valid_until().ok_or_else(|| lost_at_once(job.names, held))?;
         // The command gets the terminal before it can read.
         self.terminal.lend_at_start(self.group);
-        self.guardian.start_command(assignment, &environment)?;
+        self.guardian.start_command(&environment)?;
         tokio::select! {
             biased;
             never = warnings => match never {},

@@ -92,19 +92,18 @@ impl GuardianHandle {
         BoundTo::All { processes: ids(&[process::getpid(), self.guardian]), groups: ids(&[group]) }
     }
 
-    /// Starts the command, once the lock is held. From now on the guardian is responsible for terminating the command.
-    pub(crate) fn start_command(
-        &self,
-        assignment: Assignment,
-        start: &Start,
-    ) -> Result<(), Failure> {
+    /// From now on the guardian is responsible for terminating the launcher, and later the command.
+    pub(crate) fn assign(&self, assignment: Assignment) -> Result<(), Failure> {
+        message::send(&self.orders, &Order::Assign(assignment)).map_err(cannot_start)
+    }
+
+    /// Starts the command, after [`GuardianHandle::assign`].
+    pub(crate) fn start_command(&self, start: &Start) -> Result<(), Failure> {
         let descriptors = [stdio::stdin(), stdio::stdout(), stdio::stderr()];
-        let failure = |error| Failure::system("cannot start the command", error);
-        message::send(&self.orders, &Order::Assign(assignment)).map_err(failure)?;
         match message::send_with(&self.launcher, start, &descriptors) {
             // The guardian reports how the launcher has ended. It kills it if we were paused here until the end of the lease.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            sent => sent.map_err(failure),
+            sent => sent.map_err(cannot_start),
         }
     }
 
@@ -190,6 +189,10 @@ impl GuardianHandle {
         orphans.iter().for_each(|orphan| orphan.signal(Signal::KILL));
         orphans.iter().filter(|orphan| !is_reaped_by_us(orphan.pid)).count() > 0
     }
+}
+
+fn cannot_start(error: io::Error) -> Failure {
+    Failure::system("cannot start the command", error)
 }
 
 /// Whether this is the first process of a container, or the main process of a systemd service.

@@ -44,11 +44,14 @@ fn main() -> ExitCode {
     let no_redis = need("redis-server").is_ignored();
     let on_redis = release::TESTS.iter().map(|(name, proof)| test(name, *proof));
     tests.extend(on_redis.map(|test| test.with_kind("redis").with_ignored_flag(no_redis)));
+    let no_strace = need("strace").is_ignored();
     let no_namespaces = need_namespaces().is_ignored();
     tests.extend([
         test("a_machine_without_proc_is_told_so", start::no_proc).with_ignored_flag(no_namespaces),
         test("a_lease_that_ends_during_the_start_is_a_loss", start::paused_past_the_lease)
-            .with_ignored_flag(need("strace").is_ignored()),
+            .with_ignored_flag(no_strace),
+        test("no_command_starts_under_a_lease_that_has_ended", start::paused_before_the_assignment)
+            .with_ignored_flag(no_strace),
         // Proves: runner
         test("the_first_process_of_a_container_releases_itself", release::first_process)
             .with_ignored_flag(no_namespaces || no_redis),

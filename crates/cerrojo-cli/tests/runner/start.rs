@@ -67,10 +67,31 @@ fn signal_at_the_launcher() {
 /// The runner is paused after its message to the guardian, and before that to the launcher.
 pub(crate) fn paused_past_the_lease() {
     let world = World::new();
-    let mut command = world.prepare(Command::new("strace"));
-    command.args(["-o", "trace", "-e", "trace=sendmsg", "-e", "inject=sendmsg:delay_enter=4s"]);
-    command.args([CERROJO, "run", "x", "--ttl=2s", "--"]).args(FOREVER);
+    let mut command = paused(&world, "sendmsg");
+    command.args(["x", "--"]).args(FOREVER);
     Running::start(command).finish().assert_code(79);
+}
+
+/// The guardian does not know of the lease during this pause, so it cannot kill the launcher in time.
+pub(crate) fn paused_before_the_assignment() {
+    let world = World::new();
+    let start = |on_lost| {
+        let mut command = paused(&world, "sendto");
+        command.args([on_lost, "--on-lost", on_lost, "--", "touch", "started"]);
+        Running::start(command)
+    };
+    for run in ["term", "kill", "ignore"].map(start) {
+        run.finish().assert_code(79);
+    }
+    assert!(!world.path("started").exists());
+}
+
+/// A run whose first such system call waits for twice the TTL.
+fn paused(world: &World, call: &str) -> Command {
+    let mut command = world.prepare(Command::new("strace"));
+    command.args(["-o", "trace", "-e", &format!("inject={call}:delay_enter=4s:when=1")]);
+    command.args([CERROJO, "run", "--ttl=2s"]);
+    command
 }
 
 fn signal_at_any_moment() {
