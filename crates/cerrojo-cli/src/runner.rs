@@ -474,20 +474,28 @@ pub(crate) fn is_answered(released: &Result<()>) -> bool {
 }
 
 /// Warns whenever the validity has shrunk to `left`. An outage that is over by then is not worth a mail from cron.
-pub(crate) async fn warn_of_failures(held: &Held, left: Duration, output: Output) -> Infallible {
-    let signal = held.signal();
-    while let Some(valid_until) = signal.valid_until() {
-        let (renewed, due) = (Instant::now(), valid_until - left);
-        let changed = || signal.valid_until_changes(Some(valid_until));
-        let _ = clock::until(due, changed()).await;
-        // A loss before that time is the store's decision, which the library logs.
-        if Instant::now() >= due {
-            let ending = held.iter().filter(|guard| guard.remaining() <= left);
-            ending.for_each(|guard| output.warning(&renewal_failure(guard, renewed)));
-            changed().await;
+pub(crate) fn warn_of_failures(
+    held: &Held,
+    left: Duration,
+    output: Output,
+) -> impl Future<Output = Infallible> {
+    // The process may be paused before the first poll.
+    let (signal, mut renewed) = (held.signal(), Instant::now());
+    async move {
+        while let Some(valid_until) = signal.valid_until() {
+            let due = valid_until - left;
+            let changed = || signal.valid_until_changes(Some(valid_until));
+            let _ = clock::until(due, changed()).await;
+            // A loss before that time is the store's decision, which the library logs.
+            if Instant::now() >= due {
+                let ending = held.iter().filter(|guard| guard.remaining() <= left);
+                ending.for_each(|guard| output.warning(&renewal_failure(guard, renewed)));
+                changed().await;
+            }
+            renewed = Instant::now();
         }
+        std::future::pending().await
     }
-    std::future::pending().await
 }
 
 fn renewal_failure(guard: &AnyGuard, renewed: Instant) -> Error {

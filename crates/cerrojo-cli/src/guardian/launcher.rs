@@ -7,6 +7,7 @@
 use std::{
     ffi::{OsStr, OsString},
     io::{self, stdin},
+    iter,
     os::{
         fd::{AsFd, OwnedFd},
         unix::process::CommandExt,
@@ -18,7 +19,7 @@ use nix::{
     libc,
     sys::{
         signal::{SigSet, SigmaskHow, Signal as NixSignal, raise},
-        signalfd::{SfdFlags, SignalFd},
+        signalfd::{SfdFlags, SignalFd, siginfo},
     },
 };
 use rustix::{
@@ -36,31 +37,33 @@ pub(super) fn main(words: &[OsString]) -> ExitCode {
     let Ok(runner) = stdin().as_fd().try_clone_to_owned() else {
         return ExitCode::FAILURE;
     };
-    match launch(&runner, words) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            let errno = error.raw_os_error().unwrap_or_default();
-            drop(message::send(&runner, &ExecFailed { errno }));
-            ExitCode::FAILURE
-        }
+    if let Err(error) = launch(&runner, words) {
+        let errno = error.raw_os_error().unwrap_or_default();
+        drop(message::send(&runner, &ExecFailed { errno }));
     }
+    ExitCode::FAILURE
 }
 
-/// Returns only if the command is not executed: with `Ok` if the runner is gone.
+/// Returns only if the command is not executed: with `Ok` if the runner is gone, or the termination has begun.
 fn launch(runner: &OwnedFd, words: &[OsString]) -> io::Result<()> {
     let (guardian, words) = split(words)?;
     let (_name, words) = split(words)?;
     let (program, arguments) = split(words)?;
     // Nothing runs yet, so there is nothing for a signal to end.
     let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-    die_with(guardian.to_str().and_then(|id| id.parse().ok()))?;
+    let guardian = guardian.to_str().and_then(|id| id.parse().ok());
+    die_with(guardian)?;
     let Some((Start { environment }, descriptors)) = message::receive_with(runner)? else {
         return Ok(());
     };
     adopt_streams(&descriptors)?;
-    let typed = typed_signals()?;
+    let pending = pending_signals()?;
+    if pending.iter().any(|signal| is_termination(signal, guardian)) {
+        return Ok(());
+    }
     mask.thread_set_mask()?;
-    for signal in typed {
+    // Other pending signals were meant for the launcher and are dropped.
+    for signal in pending.iter().filter_map(typed) {
         raise(signal)?;
     }
     let mut command = Command::new(program);
@@ -90,19 +93,25 @@ fn die_with(guardian: Option<i32>) -> io::Result<()> {
     }
 }
 
-/// The pending signals from the keyboard. They are meant for the command, which gets the terminal just before it
-/// starts. Other pending signals were meant for the launcher and are dropped.
-fn typed_signals() -> io::Result<Vec<NixSignal>> {
+/// Takes the signals that have arrived while all were blocked.
+fn pending_signals() -> io::Result<Vec<siginfo>> {
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
     let pending = SignalFd::with_flags(&SigSet::all(), flags)?;
-    let mut typed = vec![];
-    while let Some(signal) = pending.read_signal()? {
-        if signal.ssi_code == libc::SI_KERNEL {
-            let number = i32::try_from(signal.ssi_signo).ok();
-            typed.extend(number.and_then(|number| NixSignal::try_from(number).ok()));
-        }
-    }
-    Ok(typed)
+    Ok(iter::from_fn(|| pending.read_signal().transpose()).collect::<Result<_, _>>()?)
+}
+
+/// Whether this is the guardian's TERM. It forwards none before the command runs, so the lease is lost or about to end.
+fn is_termination(signal: &siginfo, guardian: Option<i32>) -> bool {
+    kind(signal) == Some(NixSignal::SIGTERM) && i32::try_from(signal.ssi_pid).ok() == guardian
+}
+
+/// A signal from the keyboard. It is meant for the command, which gets the terminal just before it starts.
+fn typed(signal: &siginfo) -> Option<NixSignal> {
+    kind(signal).filter(|_| signal.ssi_code == libc::SI_KERNEL)
+}
+
+fn kind(signal: &siginfo) -> Option<NixSignal> {
+    NixSignal::try_from(i32::try_from(signal.ssi_signo).ok()?).ok()
 }
 
 fn adopt_streams(descriptors: &[OwnedFd]) -> io::Result<()> {

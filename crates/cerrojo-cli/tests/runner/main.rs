@@ -50,6 +50,8 @@ fn main() -> ExitCode {
         test("a_machine_without_proc_is_told_so", start::no_proc).with_ignored_flag(no_namespaces),
         test("a_lease_that_ends_during_the_start_is_a_loss", start::paused_past_the_lease)
             .with_ignored_flag(no_strace),
+        test("a_warning_counts_a_pause_during_the_start", start::paused_into_the_grace_period)
+            .with_ignored_flag(no_strace),
         test("no_command_starts_under_a_lease_that_has_ended", start::paused_before_the_assignment)
             .with_ignored_flag(no_strace),
         // Proves: runner

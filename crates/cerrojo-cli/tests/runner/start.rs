@@ -23,6 +23,8 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
     ("a_signal_that_comes_while_the_command_is_started_reaches_it", signal_at_the_launcher),
     // Proves: runner
     ("a_signal_ends_a_run_at_any_moment", signal_at_any_moment),
+    // Proves: runner
+    ("no_command_starts_once_its_termination_has_begun", loss_at_the_launcher),
     ("a_command_that_is_not_there_is_a_usage_error", no_command),
     ("a_script_with_carriage_returns_is_told_so", carriage_return),
     ("a_lock_that_is_held_around_the_command_is_refused_at_once", held_around),
@@ -32,9 +34,9 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
 const CERROJO: &str = env!("CARGO_BIN_EXE_cerrojo");
 const FOREVER: &[&str] = &["sleep", "50"];
 
-fn start(world: &World) -> Running {
+fn start(world: &World, command_words: &[&str]) -> Running {
     let mut command = world.command_with_signals("--default-signal=TERM");
-    command.args(["run", "x", "--"]).args(FOREVER);
+    command.args(["run", "x", "--ttl=12s", "--"]).args(command_words);
     Running::start(command)
 }
 
@@ -43,11 +45,10 @@ fn assert_ended_by_term(run: &Finished) {
     assert_eq!(run.status.signal(), Some(Signal::TERM.as_raw()), "{run:?}");
 }
 
-/// The launcher is stopped, so that the signal arrives before the command is executed.
-fn signal_at_the_launcher() {
-    let world = World::new();
+/// A run that holds the lock, and cannot execute its command because its launcher is stopped.
+fn with_stopped_launcher(world: &World, command_words: &[&str]) -> (Running, RunProcesses) {
     let holder = world.hold("x");
-    let run = start(&world);
+    let run = start(world, command_words);
     let processes = RunProcesses::of(&run);
     eventually("it says that it waits", || !run.said().is_empty());
     eventually("the launcher blocks signals", || processes.command.blocks(Signal::TERM));
@@ -57,6 +58,12 @@ fn signal_at_the_launcher() {
     holder.finish().assert_code(0);
     let pid = format!("pid {} ", run.id());
     eventually("it holds", || world.run(&["show", "x"]).stdout.contains(&pid));
+    (run, processes)
+}
+
+fn signal_at_the_launcher() {
+    let world = World::new();
+    let (run, processes) = with_stopped_launcher(&world, FOREVER);
     run.signal(Signal::TERM);
     // This gives the runner time to forward the signal too early.
     std::thread::sleep(Duration::from_millis(300));
@@ -64,12 +71,30 @@ fn signal_at_the_launcher() {
     assert_ended_by_term(&run.finish());
 }
 
+/// The guardian sends TERM and CONT. A command that started then would get no TERM before its KILL.
+fn loss_at_the_launcher() {
+    let world = World::new();
+    let (run, _processes) = with_stopped_launcher(&world, &["touch", "started"]);
+    world.run(&["break", "x", "--yes"]).assert_code(0);
+    run.finish().assert_code(79);
+    assert!(!world.path("started").exists());
+}
+
 /// The runner is paused after its message to the guardian, and before that to the launcher.
 pub(crate) fn paused_past_the_lease() {
     let world = World::new();
     let mut command = paused(&world, "sendmsg");
-    command.args(["x", "--"]).args(FOREVER);
+    command.args(["x", "--ttl=2s", "--"]).args(FOREVER);
     Running::start(command).finish().assert_code(79);
+}
+
+/// The pause ends between the times of TERM and KILL, so the runner warns at once.
+pub(crate) fn paused_into_the_grace_period() {
+    let world = World::new();
+    let mut command = paused(&world, "sendmsg");
+    command.args(["x", "--ttl=5s", "--grace=1250ms", "--", "true"]);
+    let run = Running::start(command).finish();
+    assert!(!run.stderr.contains("none has succeeded for 0."), "{run:?}");
 }
 
 /// The guardian does not know of the lease during this pause, so it cannot kill the launcher in time.
@@ -77,7 +102,7 @@ pub(crate) fn paused_before_the_assignment() {
     let world = World::new();
     let start = |on_lost| {
         let mut command = paused(&world, "sendto");
-        command.args([on_lost, "--on-lost", on_lost, "--", "touch", "started"]);
+        command.args([on_lost, "--ttl=2s", "--on-lost", on_lost, "--", "touch", "started"]);
         Running::start(command)
     };
     for run in ["term", "kill", "ignore"].map(start) {
@@ -86,18 +111,18 @@ pub(crate) fn paused_before_the_assignment() {
     assert!(!world.path("started").exists());
 }
 
-/// A run whose first such system call waits for twice the TTL.
+/// A run whose first such system call waits for 4 s.
 fn paused(world: &World, call: &str) -> Command {
     let mut command = world.prepare(Command::new("strace"));
     command.args(["-o", "trace", "-e", &format!("inject={call}:delay_enter=4s:when=1")]);
-    command.args([CERROJO, "run", "--ttl=2s"]);
+    command.args([CERROJO, "run"]);
     command
 }
 
 fn signal_at_any_moment() {
     let world = World::new();
     for moment_ms in (0..60).step_by(2) {
-        let run = start(&world);
+        let run = start(&world, FOREVER);
         eventually("it catches signals", || run.catches(Signal::TERM));
         std::thread::sleep(Duration::from_millis(moment_ms));
         run.signal(Signal::TERM);
