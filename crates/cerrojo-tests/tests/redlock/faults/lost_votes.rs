@@ -1,7 +1,7 @@
 //! Nodes that store a vote, and are cut off before they answer.
 
 use cerrojo::{
-    ErrorKind, Instant, Locker, OwnerId,
+    ErrorKind, Instant, Locker, Once, OwnerId,
     backend::redlock::{Redlock, Status},
     clock,
     spi::{Backend, Lease, Request},
@@ -36,6 +36,7 @@ pub(crate) fn tests() -> Vec<Trial> {
             give_back_of_a_later_round,
         ),
         test("lost_votes_that_another_process_has_renewed_stay", taken_over),
+        test("a_job_reports_lost_votes_although_its_record_cannot_be_read", lost_by_job),
     ]
 }
 
@@ -101,6 +102,17 @@ async fn lost_by_waiter() -> Outcome {
     fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
     asking.await??.release().await?;
     fleet.held_nowhere("a").await
+}
+
+/// After its last request for the lock, a job reads its record once more.
+async fn lost_by_job() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let store = patient(&fleet).await?;
+    let steps = Locker::new(store.clone()).once("a", &Once::for_key("v1")?).steps()?;
+    let ask = async |store: Redlock| Locker::new(store).try_acquire("a").ttl(ttl(HOUR_MS)).await;
+    let refusal = unheard(&fleet, &store, ask).await?.await?.err().ok_or("granted")?;
+    assert_eq!(kind(steps.check_after(refusal).await), Some(ErrorKind::Indeterminate));
+    Ok(())
 }
 
 /// The two nodes that are up would be a majority without that vote.

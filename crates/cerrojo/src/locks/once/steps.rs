@@ -200,7 +200,11 @@ impl OnceSteps {
 
     /// As [`check`](Self::check), after the lock was not granted. If no wait is left, it fails with `refusal` and the reason.
     pub async fn check_after(&self, refusal: Error) -> Result<NextStep> {
-        let job = self.core.job_as_stored(&self.name).await?;
+        let job = match self.core.job_as_stored(&self.name).await {
+            // An error of the read must not hide that the lock may have been granted.
+            Err(_) if refusal.kind() == ErrorKind::Indeterminate => return Err(refusal),
+            job => job?,
+        };
         match self.next_step(&job).await? {
             NextStep::Acquire(wait) if wait.is_over() => {}
             step => return Ok(step),
