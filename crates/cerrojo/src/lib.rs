@@ -229,8 +229,9 @@
 //!
 //! Connect after the fork, in each process, on a runtime of that process. If the parent needs locks before it forks:
 //!
-//! * Its locks and waiters stay with it. In the child, an inherited guard is lost when its next renewal is due, and its `release`,
-//!   `detach` and `downgrade` fail with [`ErrorKind::Lost`]. Do not await a call that the parent has begun: it may never end.
+//! * Its locks and waiters stay with it. In the child, an inherited guard says nothing about the lock: it is not renewed, and may
+//!   look held until its validity ends. Its `release`, `detach` and `downgrade` fail with [`ErrorKind::Lost`]. Do not await a call that
+//!   the parent has begun: it may never end.
 //! * End the child with `exec` or `std::process::exit`. **Do not let it run or drop the parent's Tokio runtime.** Both processes share
 //!   that runtime's sockets and events, so a call of the parent may time out, or the parent may hang. In a Redis Cluster, and on a
 //!   connection that you gave to a fence, the parent could even get the answer to another call, such as a grant.

@@ -20,7 +20,7 @@ use crate::{
 /// returns, the program waits up to 2 s for the releases. Only a program that is killed, or calls [`std::process::exit`], leaves
 /// its locks to their TTL. Locks are [not re-entrant](crate#no-upgrade-no-re-entrancy).
 ///
-/// In a forked child, a guard of the parent neither renews nor releases. It is lost when its next renewal is due.
+/// In a forked child, a guard of the parent neither renews nor releases. It may look held until its validity ends.
 #[must_use = "dropping the guard releases the lock"]
 #[clippy::has_significant_drop]
 pub struct Guard<T: Token> {
