@@ -1,16 +1,18 @@
 //! Nodes that store a vote, and are cut off before they answer.
 
+use std::thread;
+
 use cerrojo::{
     ErrorKind, Instant, Locker, Once, OwnerId,
     backend::redlock::{Redlock, Status},
     clock,
-    spi::{Backend, Lease, Request},
+    spi::{Acquired, Backend, Lease, Request},
 };
 use cerrojo_testbed::Direction;
 use cerrojo_tests::{
     LONG, Outcome, eventually,
     faults::overtaken::{HOUR_MS, granted},
-    kind, millis, test, ttl,
+    kind, millis, runtime, test, ttl,
 };
 use libtest_mimic::Trial;
 use tokio::task::JoinHandle;
@@ -35,6 +37,11 @@ pub(crate) fn tests() -> Vec<Trial> {
             "the_clean_up_of_a_request_releases_the_votes_of_all_its_rounds",
             give_back_of_a_later_round,
         ),
+        test("the_votes_of_a_later_round_are_released_after_its_runtime_has_ended", runtime_ends),
+        test("a_later_round_that_its_runtime_did_not_finish_is_released", runtime_ends_in_a_round),
+        test("a_request_that_its_own_votes_have_refused_releases_them", refused_by_itself),
+        // Proves: unknown-outcome
+        test("a_request_reports_the_lost_votes_of_an_earlier_round", lost_in_an_earlier_round),
         test("lost_votes_that_another_process_has_renewed_stay", taken_over),
         test("a_job_reports_lost_votes_although_its_record_cannot_be_read", lost_by_job),
     ]
@@ -131,10 +138,16 @@ async fn lost_vote_and_a_node_down() -> Outcome {
     fleet.held_nowhere("a").await
 }
 
-/// A request that has left a round with another owner on all nodes.
-async fn fail_in_later_round(fleet: &Fleet) -> Outcome<(Redlock, Request)> {
+/// A request whose next round has another owner.
+async fn past_the_first_round(fleet: &Fleet) -> Outcome<(Redlock, Request)> {
     let (store, request) = (patient(fleet).await?, Request::new("a".parse()?, ttl(HOUR_MS)));
     give_back(&store, &request).await;
+    Ok((store, request))
+}
+
+/// A request that has left a round with another owner on all nodes.
+async fn fail_in_later_round(fleet: &Fleet) -> Outcome<(Redlock, Request)> {
+    let (store, request) = past_the_first_round(fleet).await?;
     fail_unheard(fleet, &store, request.clone()).await?;
     Ok((store, request))
 }
@@ -154,6 +167,59 @@ async fn give_back_of_a_later_round() -> Outcome {
     fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
     give_back(&store, &request).await;
     assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
+    Ok(())
+}
+
+/// Runs `work` on a runtime that ends with it, and heals the nodes. Returns the client that cleans up, and the request.
+async fn after_the_runtime_of(
+    fleet: &Fleet,
+    work: impl AsyncFnOnce(&Fleet) -> Outcome<(Redlock, Request)> + Send,
+) -> Outcome<(Redlock, Request)> {
+    let run = || runtime().block_on(work(fleet)).unwrap();
+    let (store, request) = thread::scope(|scope| scope.spawn(run).join()).unwrap();
+    fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
+    assert_eq!(fleet.keys("a"), 3);
+    Ok((store.anew().await?.ok_or("no new client")?, request))
+}
+
+async fn runtime_ends() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = after_the_runtime_of(&fleet, fail_in_later_round).await?;
+    give_back(&store, &request).await;
+    assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
+    Ok(())
+}
+
+async fn runtime_ends_in_a_round() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let begin_later_round = async |fleet: &Fleet| {
+        let (store, request) = past_the_first_round(fleet).await?;
+        fleet.nodes.iter().try_for_each(|node| node.proxy.hold(Direction::ToClient))?;
+        let (asker, asked) = (store.clone(), request.clone());
+        tokio::spawn(async move { asker.acquire(&asked).await });
+        eventually("all nodes have voted", || Ok(fleet.keys("a") == 3)).await?;
+        Ok((store, request))
+    };
+    let (store, request) = after_the_runtime_of(&fleet, begin_later_round).await?;
+    give_back(&store, &request).await;
+    assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
+    Ok(())
+}
+
+/// The task that retries the release has ended with its runtime, so it cannot come first.
+async fn refused_by_itself() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = after_the_runtime_of(&fleet, fail_in_later_round).await?;
+    assert!(matches!(store.acquire(&request).await?, Acquired::Refused(_)));
+    assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
+    Ok(())
+}
+
+/// The last round reaches no node. After `Unavailable`, the keeper would not retry its clean-up.
+async fn lost_in_an_earlier_round() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = fail_in_later_round(&fleet).await?;
+    assert_eq!(kind(store.acquire(&request).await), Some(ErrorKind::Indeterminate));
     Ok(())
 }
 

@@ -56,7 +56,8 @@ impl Redlock {
     }
 
     async fn open(configs: Vec<Config>, settings: Settings) -> Result<Self> {
-        let inner = Arc::new(RedlockClient::new(configs, settings).map_err(RedisError::plain)?);
+        let inner = RedlockClient::new(configs, settings, Arc::default());
+        let inner = Arc::new(inner.map_err(RedisError::plain)?);
         inner.check_nodes().await?;
         Ok(Self { inner })
     }
@@ -66,12 +67,12 @@ impl Redlock {
     /// limit after it.
     async fn rounds(&self, request: &Request) -> Result<Acquired<RedlockLease>> {
         let inner = &self.inner;
-        let mut owner = inner.owner_of_round(request);
+        let mut owner = inner.owners.of_first_round(request);
         let mut waiting = QueueEntry::of(request, owner, inner.format);
         let mut splits_end = None;
         loop {
             let asked = Instant::now();
-            let failed = match inner.round(request, owner, waiting.id.as_deref()).await {
+            let mut failed = match inner.round(request, owner, waiting.id.as_deref()).await {
                 Ok(mut lease) if waiting.is_removed() && !request.is_owner_shared() => {
                     Box::pin(lease.release()).await.ok();
                     return Ok(Acquired::Refused(Refusal::removed()));
@@ -100,6 +101,7 @@ impl Redlock {
                 let leave = Box::pin(self.leave(request, owner, &waiting, &failed.late));
                 let by_now = Box::pin(self.holder_by_now(request, &waiting));
                 let ((), by_now) = tokio::join!(leave, by_now);
+                failed.may_block |= !inner.owners.rounds_of(request.owner()).is_empty();
                 // An error of the read must not hide that the outcome is unknown.
                 let by_now = if failed.may_block { by_now.unwrap_or(None) } else { by_now? };
                 return self.refused(request, failed, by_now);
@@ -245,7 +247,13 @@ impl Backend for Redlock {
     async fn acquire(&self, request: &Request) -> Result<Acquired<RedlockLease>> {
         self.offers(request.share())?;
         self.inner.check(request.ttl())?;
-        self.rounds(request).await
+        let acquired = self.rounds(request).await?;
+        // The holder may be an earlier round of this request, and the keeper cleans up only after an error.
+        if matches!(acquired, Acquired::Refused(_)) {
+            let rounds = self.inner.owners.rounds_of(request.owner());
+            Box::pin(self.inner.release_rounds(request.name(), rounds)).await.ok();
+        }
+        Ok(acquired)
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
@@ -286,12 +294,12 @@ impl Backend for Redlock {
 
     async fn anew(&self) -> Result<Option<Self>> {
         let (configs, settings) = (self.inner.configs.clone(), self.inner.settings.clone());
-        let inner = RedlockClient::new(configs, settings).map_err(RedisError::plain)?;
-        Ok(Some(Self { inner: Arc::new(inner) }))
+        let inner = RedlockClient::new(configs, settings, Arc::clone(&self.inner.owners));
+        Ok(Some(Self { inner: Arc::new(inner.map_err(RedisError::plain)?) }))
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        self.inner.note_spent(owner);
+        self.inner.owners.note_spent(owner);
         self.inner.release_by_owner(name, owner, VersionMatch::Latest(Version::first())).await
     }
 }

@@ -1,10 +1,6 @@
 //! The state that all clones of a store share, its leases, and their calls to all nodes: renew, downgrade and release.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::join_all};
 use redis::Cmd;
@@ -16,6 +12,7 @@ use super::{
     },
     config::Settings,
     node::{Node, NodeRelease, Renewal, Version, VersionMatch, VoteRequest},
+    owners::Owners,
     quarantine::Quarantine,
     script,
 };
@@ -33,16 +30,12 @@ use crate::{
         timing::millis,
     },
     clock::Instant,
-    runtime::{mutex::Mutex, on_drop::OnDrop},
     spi::{
-        Lease, Request, not_held,
+        Lease, not_held,
         terms::{Terms, lost_unless, methods_from_terms},
         waiters::Waiters,
     },
 };
-
-/// How many released owners are remembered.
-const SPENT_MAX: usize = 1_024;
 
 /// The state that all leases and waiters of a store share.
 #[derive(Debug)]
@@ -56,10 +49,7 @@ pub(super) struct RedlockClient {
     /// The configuration of each node.
     pub(super) configs: Vec<Config>,
     pub(super) call_limit: Duration,
-    /// The owners that were released, newest first.
-    spent: Mutex<VecDeque<OwnerId>>,
-    /// The owners of the rounds whose release is being retried, by the owner of their request.
-    withdrawing: Mutex<HashMap<OwnerId, Vec<OwnerId>>>,
+    pub(super) owners: Arc<Owners>,
 }
 
 /// The parameters of a release.
@@ -85,7 +75,11 @@ pub(super) enum QueueAction<'a> {
 }
 
 impl RedlockClient {
-    pub(super) fn new(configs: Vec<Config>, settings: Settings) -> Result<Self, RedisError> {
+    pub(super) fn new(
+        configs: Vec<Config>,
+        settings: Settings,
+        owners: Arc<Owners>,
+    ) -> Result<Self, RedisError> {
         let first = configs.first().ok_or_else(|| CallError::Config("no nodes".to_owned()))?;
         let waiters = Arc::new(Waiters::default());
         let channel = format!("{}:waiter:{}", first.space, OwnerId::random().to_hex());
@@ -114,8 +108,7 @@ impl RedlockClient {
             call_limit: first.call_limit,
             settings,
             configs,
-            spent: Mutex::default(),
-            withdrawing: Mutex::default(),
+            owners,
         })
     }
 
@@ -346,52 +339,23 @@ impl RedlockClient {
         poll
     }
 
-    /// An owner that was released never acquires again, unless another process has named it.
-    pub(super) fn owner_of_round(&self, request: &Request) -> OwnerId {
-        let owner = request.owner();
-        let is_spent =
-            || self.withdrawing.lock().contains_key(&owner) || self.spent.lock().contains(&owner);
-        if !request.is_owner_shared() && is_spent() { OwnerId::random() } else { owner }
-    }
-
-    /// Lists a round of this request until the result is dropped. Meanwhile the request's owner counts as released, even if
-    /// `spent` has forgotten it.
-    pub(super) fn note_withdrawing(
-        self: &Arc<Self>,
-        request: OwnerId,
-        round: OwnerId,
-    ) -> impl Send + use<> {
-        self.withdrawing.lock().entry(request).or_default().push(round);
-        let client = Arc::clone(self);
-        OnDrop::new(move || {
-            client.note_spent(request);
-            let mut withdrawing = client.withdrawing.lock();
-            let rounds = withdrawing.entry(request).or_default();
-            rounds.retain(|other| *other != round);
-            if rounds.is_empty() {
-                withdrawing.remove(&request);
-            }
-        })
-    }
-
     /// Releases this owner, and the rounds of its request that may have left votes. Its outcome is known only if all are.
     pub(super) async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        self.note_spent(owner);
-        let rounds = self.withdrawing.lock().get(&owner).cloned().unwrap_or_default();
-        // A round that another process has taken over is renewed, and stays.
-        let release =
-            |round| self.release_by_owner(name, round, VersionMatch::Only(Version::first()));
-        let others = join_all(rounds.into_iter().filter(|round| *round != owner).map(release));
-        let (own, others) =
-            tokio::join!(self.release_by_owner(name, owner, VersionMatch::Any), others);
-        let mut errors = others.into_iter().filter_map(Result::err);
-        errors.find(|error| error.kind() != ErrorKind::Lost).map_or(own, Err)
+        self.owners.note_spent(owner);
+        let mut rounds = self.owners.rounds_of(owner);
+        rounds.retain(|round| *round != owner);
+        let own = self.release_by_owner(name, owner, VersionMatch::Any);
+        let (own, others) = tokio::join!(own, self.release_rounds(name, rounds));
+        others.and(own)
     }
 
-    pub(super) fn note_spent(&self, owner: OwnerId) {
-        let mut spent = self.spent.lock();
-        spent.truncate(SPENT_MAX - 1);
-        spent.push_front(owner);
+    /// Releases the votes of failed rounds. A round that another process has taken over is renewed, and stays.
+    pub(super) async fn release_rounds(&self, name: &LockName, rounds: Vec<OwnerId>) -> Result<()> {
+        let release =
+            |round| self.release_by_owner(name, round, VersionMatch::Only(Version::first()));
+        let answers = join_all(rounds.into_iter().map(release)).await;
+        let mut errors = answers.into_iter().filter_map(Result::err);
+        errors.find(|error| error.kind() != ErrorKind::Lost).map_or(Ok(()), Err)
     }
 
     pub(super) fn check(&self, ttl: Ttl) -> Result<()> {

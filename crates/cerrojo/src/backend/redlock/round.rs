@@ -8,6 +8,7 @@ use super::{
     ballot::{Late, Tally, finish_in_background, until_decided},
     client::{QueueAction, RedlockClient, RedlockLease, Release},
     node::{Version, VersionMatch},
+    owners::OpenRound,
 };
 use crate::{
     Drift, LockName, OwnerId, Result, Ttl,
@@ -68,6 +69,9 @@ impl RedlockClient {
         let (name, ttl, identity) = (request.name(), request.ttl(), request.identity());
         let terms = Terms { share: request.share(), ..Terms::new(name, owner, ttl, counted_from) };
         let (limit, ask) = (self.limit(ttl), self.ask_for(&terms, identity, queue_id));
+        // The clean-up after a dropped request knows the request's owner, and no other.
+        let list = || self.owners.open(request.owner(), owner);
+        let open = (owner != request.owner()).then(list);
         let mut asked = self.ask_all(|node| {
             let ask = Arc::clone(&ask);
             async move { node.acquire(limit, &ask).await }
@@ -81,6 +85,7 @@ impl RedlockClient {
         until_decided(&mut asked, count).await;
         let late = Late::of(&tally.voted, asked);
         if tally.has_quorum() && self.is_worth_it(counted_from, ttl) {
+            open.into_iter().for_each(OpenRound::end);
             let share = tally.share(terms.share);
             return Ok(RedlockLease {
                 store: Arc::clone(self),
@@ -98,11 +103,14 @@ impl RedlockClient {
         // A shared owner finds these votes when it asks again, or releases them itself.
         if may_block && !request.is_owner_shared() {
             let (client, name) = (Arc::clone(self), name.clone());
-            let noted = self.note_withdrawing(request.owner(), owner);
+            let (open, asker) = (open.unwrap_or_else(list), request.owner());
             spawn_confined(async move {
                 client.withdraw_later(&name, owner, ttl, left).await;
-                drop(noted);
+                client.owners.note_spent(asker);
+                open.end();
             });
+        } else {
+            open.into_iter().for_each(OpenRound::end);
         }
         Err(Failed { tally, late, may_block, took })
     }
@@ -126,7 +134,7 @@ impl RedlockClient {
         mut touched: Vec<usize>,
     ) -> Vec<usize> {
         if owner == request.owner() {
-            self.note_spent(owner);
+            self.owners.note_spent(owner);
         }
         let (name, ttl) = (request.name(), request.ttl());
         // Another process's grant to a shared owner has been renewed, and stays.
