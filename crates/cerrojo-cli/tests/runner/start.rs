@@ -83,7 +83,7 @@ fn loss_at_the_launcher() {
 /// The runner is paused after its message to the guardian, and before that to the launcher.
 pub(crate) fn paused_past_the_lease() {
     let world = World::new();
-    let mut command = paused(&world, "sendmsg");
+    let mut command = paused(&world, "sendmsg", 4);
     command.args(["x", "--ttl=2s", "--"]).args(FOREVER);
     Running::start(command).finish().assert_code(79);
 }
@@ -91,17 +91,19 @@ pub(crate) fn paused_past_the_lease() {
 /// The pause ends between the times of TERM and KILL, so the runner warns at once.
 pub(crate) fn paused_into_the_grace_period() {
     let world = World::new();
-    let mut command = paused(&world, "sendmsg");
-    command.args(["x", "--ttl=5s", "--grace=1250ms", "--", "true"]);
+    let mut command = paused(&world, "sendmsg", 9);
+    command.args(["x", "--ttl=12s", "--grace=3s", "--", "true"]);
     let run = Running::start(command).finish();
-    assert!(!run.stderr.contains("none has succeeded for 0."), "{run:?}");
+    let silence = run.stderr.split_once("none has succeeded for ").map(|(_, rest)| rest);
+    let seconds = silence.and_then(|rest| rest.split_once(" s;")?.0.parse::<f64>().ok());
+    assert!(seconds.is_some_and(|seconds| seconds >= 9.0), "{run:?}");
 }
 
 /// The guardian does not know of the lease during this pause, so it cannot kill the launcher in time.
 pub(crate) fn paused_before_the_assignment() {
     let world = World::new();
     let start = |on_lost| {
-        let mut command = paused(&world, "sendto");
+        let mut command = paused(&world, "sendto", 4);
         command.args([on_lost, "--ttl=2s", "--on-lost", on_lost, "--", "touch", "started"]);
         Running::start(command)
     };
@@ -111,10 +113,10 @@ pub(crate) fn paused_before_the_assignment() {
     assert!(!world.path("started").exists());
 }
 
-/// A run whose first such system call waits for 4 s.
-fn paused(world: &World, call: &str) -> Command {
+/// A run whose first such system call is delayed.
+fn paused(world: &World, call: &str, seconds: u32) -> Command {
     let mut command = world.prepare(Command::new("strace"));
-    command.args(["-o", "trace", "-e", &format!("inject={call}:delay_enter=4s:when=1")]);
+    command.args(["-o", "trace", "-e", &format!("inject={call}:delay_enter={seconds}s:when=1")]);
     command.args([CERROJO, "run"]);
     command
 }

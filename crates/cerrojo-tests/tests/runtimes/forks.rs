@@ -16,6 +16,7 @@ use tokio::runtime::Runtime;
 use crate::site::{ENDLESS_MS, behind_proxy, connect, holder, on, one_thread};
 
 pub(crate) const ROLE: &str = "fork";
+pub(crate) const IDLE_ROLE: &str = "fork-without-a-runtime";
 pub(crate) const CALLING_ROLE: &str = "fork-during-calls";
 pub(crate) const LOOKING_ROLE: &str = "fork-during-a-look";
 pub(crate) const RETRYING_ROLE: &str = "fork-during-retries";
@@ -26,6 +27,8 @@ pub(crate) fn tests() -> Vec<Trial> {
     // Proves: owner-only
     let name = "a_forked_child_neither_releases_nor_renews_nor_waits_for_its_parent";
     let mut all = on(name, &["postgres", "redis", "redlock"], child_changes_nothing);
+    let name = "a_guard_in_a_forked_child_looks_held_no_longer_than_its_validity";
+    all.extend(on(name, &["redis"], childs_guard_expires));
     let name = "a_forked_child_neither_sends_its_parents_calls_nor_reads_their_answers";
     all.extend(on(name, &["postgres", "redis"], child_leaves_connections_alone));
     let name = "a_forked_child_retries_no_release_of_its_parent";
@@ -94,6 +97,29 @@ pub(crate) fn play(url: &str) -> Result<()> {
     });
     drop((runtime, outlives, renewed));
     Ok(())
+}
+
+fn childs_guard_expires(url: &str) -> Outcome {
+    let fork = Fork::new()?;
+    let parent = start_parent(&fork, IDLE_ROLE, url)?;
+    assert_eq!(parent.line(LONG)?, "at the fork: Held, after its validity: Lost, renewals: 0");
+    Ok(())
+}
+
+/// The child never runs its parent's runtime, so no task tells its guard of the end.
+pub(crate) fn play_idle(url: &str) -> Result<()> {
+    let runtime = one_thread();
+    let locks = runtime.block_on(connect(url))?;
+    let guard = runtime.block_on(locks.acquire("inherited").ttl(ttl(6_000)).into_future())?;
+    let renewals = guard.renewals();
+    if fork_and_wait() {
+        return Ok(());
+    }
+    let first = guard.state();
+    std::thread::sleep(guard.remaining() + millis(1));
+    let (last, renewals) = (guard.state(), guard.renewals() - renewals);
+    say(&format!("at the fork: {first:?}, after its validity: {last:?}, renewals: {renewals}"));
+    std::process::exit(0);
 }
 
 /// Answers are matched to calls by their order. With one answer too few or too many, a call would get that of another.

@@ -27,6 +27,7 @@ fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
     match role {
         detaching::ROLE => detaching::play(url),
         forks::ROLE => forks::play(url),
+        forks::IDLE_ROLE => forks::play_idle(url),
         forks::CALLING_ROLE => forks::play_calling(url),
         forks::LOOKING_ROLE => forks::play_looking(url),
         forks::RETRYING_ROLE => forks::play_retrying(url),
