@@ -52,6 +52,7 @@ const OTHER_STORES: &[&str] =
 const FENCES: &[&str] =
     &["cerrojo-tests/fences", "cerrojo-tests/fenced_file", "cerrojo-cli/fence_proxy"];
 const SERVER: &[&str] = &["cerrojo-cli/serve", "cerrojo-cli/serve_files"];
+const PAGE: &str = "cerrojo-cli/serve_page";
 /// With its short TTL, `hold.sh` has one second for each request. The builds of the other examples can take that.
 const SHELL_HOLD: &str = "shell::holds_for_many_ttls";
 const TESTBED: &[&str] = &[
@@ -78,6 +79,7 @@ const PARTS: &[Part] = &[
     part("guides-buckets", Work::Tests(&["cerrojo-cli/guides"], &["bucket::"])),
     part("fences", Work::Tests(FENCES, &[])),
     part("server", Work::Tests(SERVER, &["--skip", SHELL_HOLD])),
+    part("server-page", Work::Tests(&[PAGE], &[])),
     part("shell-hold", Work::Tests(&["cerrojo-cli/serve_files"], &[SHELL_HOLD])),
     part("fleets", Work::Other(|| long_forms(&programs::build_benchmarks()?, FLEETS, &[]))),
     part("testbed", Work::Tests(TESTBED, &[])),
@@ -116,8 +118,15 @@ pub(super) fn takes_over(program: &str) -> bool {
 }
 
 /// The words in the names of the tests that `cargo xtask test` leaves to a part, each after its program.
-const LEFT_TO_PARTS: &[(&str, &str)] =
-    &[("cerrojo-tests/zookeeper", "[faults]"), ("cerrojo-lab/torture", "::postgres")];
+const LEFT_TO_PARTS: &[(&str, &str)] = &[
+    ("cerrojo-tests/zookeeper", "[faults]"),
+    ("cerrojo-tests/fences", "[crowds]"),
+    ("cerrojo-lab/torture", "::postgres"),
+    (PAGE, "accessibility::"),
+    (PAGE, "live::"),
+    (PAGE, "proxies::"),
+    (PAGE, "search::"),
+];
 
 pub(super) fn skip_what_parts_run(program: &mut Program) {
     for (name, tests) in LEFT_TO_PARTS.iter().filter(|(name, _)| *name == program.name) {
