@@ -39,7 +39,8 @@ pub(crate) fn tests() -> Vec<Trial> {
         ),
         test("the_votes_of_a_later_round_are_released_after_its_runtime_has_ended", runtime_ends),
         test("a_later_round_that_its_runtime_did_not_finish_is_released", runtime_ends_in_a_round),
-        test("a_request_that_its_own_votes_have_refused_releases_them", refused_by_itself),
+        test("the_lost_votes_of_a_request_are_no_holder_that_refuses_it", refused_by_itself),
+        test("another_holder_refuses_a_request_whose_lost_votes_are_gone", refused_by_another),
         // Proves: unknown-outcome
         test("a_request_reports_the_lost_votes_of_an_earlier_round", lost_in_an_earlier_round),
         test("lost_votes_that_another_process_has_renewed_stay", taken_over),
@@ -210,8 +211,21 @@ async fn runtime_ends_in_a_round() -> Outcome {
 async fn refused_by_itself() -> Outcome {
     let fleet = Fleet::start(3)?;
     let (store, request) = after_the_runtime_of(&fleet, fail_in_later_round).await?;
-    assert!(matches!(store.acquire(&request).await?, Acquired::Refused(_)));
+    assert_eq!(kind(store.acquire(&request).await), Some(ErrorKind::Indeterminate));
     assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
+    Ok(())
+}
+
+/// The client still lists the round, since its task never ended.
+async fn refused_by_another() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = after_the_runtime_of(&fleet, fail_in_later_round).await?;
+    give_back(&store, &request).await;
+    fleet.held_nowhere("a").await?;
+    let holder = Locker::new(patient(&fleet).await?).try_acquire("a").ttl(ttl(HOUR_MS)).await?;
+    fleet.held_everywhere("a", &holder).await?;
+    assert!(matches!(store.acquire(&request).await?, Acquired::Refused(_)));
+    assert_eq!(fleet.held_at("a", holder.owner()), 3);
     Ok(())
 }
 

@@ -104,7 +104,7 @@ impl Redlock {
                 failed.may_block |= !inner.owners.rounds_of(request.owner()).is_empty();
                 // An error of the read must not hide that the outcome is unknown.
                 let by_now = if failed.may_block { by_now.unwrap_or(None) } else { by_now? };
-                return self.refused(request, failed, by_now);
+                return Box::pin(self.refused(request, failed, by_now)).await;
             }
             // A named owner must find its grant again. The renewal above protects it from the late release of an earlier round.
             if !request.is_owner_shared() {
@@ -174,7 +174,7 @@ impl Redlock {
         Inspect::holder(self, request.name()).await.map(Some)
     }
 
-    fn refused(
+    async fn refused(
         &self,
         request: &Request,
         Failed { tally, may_block, .. }: Failed,
@@ -191,10 +191,16 @@ impl Redlock {
         if is_split && !request.is_cancelled() {
             return Err(not_acquired(kind, request.name(), "no client has a majority; ", summary));
         }
-        if summary.status == Status::Conflicted {
+        if summary.status != Status::Conflicted {
+            return Err(not_acquired(kind, request.name(), "", summary));
+        }
+        // The holder may be a round of this request. That is an error, after which the keeper cleans up.
+        let rounds = self.inner.owners.rounds_of(request.owner());
+        if matches!(self.inner.release_rounds(request.name(), rounds).await, Ok(false)) {
             return Ok(Acquired::Refused(Refusal::by(holder).because(summary)));
         }
-        Err(not_acquired(kind, request.name(), "", summary))
+        let why = "the votes of an earlier attempt may be in the way; ";
+        Err(not_acquired(ErrorKind::Indeterminate, request.name(), why, summary))
     }
 }
 
@@ -247,13 +253,7 @@ impl Backend for Redlock {
     async fn acquire(&self, request: &Request) -> Result<Acquired<RedlockLease>> {
         self.offers(request.share())?;
         self.inner.check(request.ttl())?;
-        let acquired = self.rounds(request).await?;
-        // The holder may be an earlier round of this request, and the keeper cleans up only after an error.
-        if matches!(acquired, Acquired::Refused(_)) {
-            let rounds = self.inner.owners.rounds_of(request.owner());
-            Box::pin(self.inner.release_rounds(request.name(), rounds)).await.ok();
-        }
-        Ok(acquired)
+        self.rounds(request).await
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
