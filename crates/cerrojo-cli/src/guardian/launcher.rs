@@ -101,6 +101,8 @@ fn pending_signals() -> io::Result<Vec<siginfo>> {
 }
 
 /// Whether this is the guardian's TERM. It forwards none before the command runs, so the lease is lost or about to end.
+///
+/// Signals do not queue. If another process has sent TERM to the launcher alone, the command starts, and gets only KILL.
 fn is_termination(signal: &siginfo, guardian: Option<i32>) -> bool {
     kind(signal) == Some(NixSignal::SIGTERM) && i32::try_from(signal.ssi_pid).ok() == guardian
 }
