@@ -120,7 +120,6 @@ pub(super) fn takes_over(program: &str) -> bool {
 /// The words in the names of the tests that `cargo xtask test` leaves to a part, each after its program.
 const LEFT_TO_PARTS: &[(&str, &str)] = &[
     ("cerrojo-tests/zookeeper", "[faults]"),
-    ("cerrojo-tests/fences", "[crowds]"),
     ("cerrojo-lab/torture", "::postgres"),
     (PAGE, "accessibility::"),
     (PAGE, "live::"),

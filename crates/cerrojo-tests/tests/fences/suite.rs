@@ -49,20 +49,14 @@ pub(crate) fn child_main() -> Option<ExitCode> {
     code.or_else(planted::child_main).or_else(layer::child_main)
 }
 
-/// A crowd keeps two cores busy by itself. Outside `cargo xtask long` it runs on one set-up of each fence.
-const CROWDED: &[&str] =
-    &["file", "log", "state-file", "redis", "object+file", "table", "trigger", "layer+folder"];
-
 pub(crate) fn groups() -> [Group; 3] {
     let all = set_ups!(tests).into_iter().flatten();
     let (mut crowds, others): (Vec<_>, Vec<_>) =
         all.partition(|test| test.name().contains("sixteen"));
     if !is_long() {
-        crowds.retain(|test| {
-            CROWDED.iter().any(|name| test.name().starts_with(&format!("{name}::")))
-        });
-        assert_eq!(crowds.len(), CROWDED.len(), "a set-up was renamed");
-        eprintln!("left to `cargo xtask long fences`: the crowds of the other set-ups");
+        // A crowd keeps two cores busy by itself.
+        crowds.clear();
+        eprintln!("left to `cargo xtask long fences`: the crowds");
     }
     [Group::busy("suite", others, 4), Group::busy("crowds", crowds, 1), planted::group()]
 }

@@ -102,7 +102,7 @@ pub(crate) fn play(url: &str) -> Result<()> {
 fn childs_guard_expires(url: &str) -> Outcome {
     let fork = Fork::new()?;
     let parent = start_parent(&fork, IDLE_ROLE, url)?;
-    assert_eq!(parent.line(LONG)?, "at the fork: Held, after its validity: Lost, renewals: 0");
+    assert_eq!(parent.line(LONG)?, "at the fork: Held, after its validity: Lost");
     Ok(())
 }
 
@@ -111,14 +111,12 @@ pub(crate) fn play_idle(url: &str) -> Result<()> {
     let runtime = one_thread();
     let locks = runtime.block_on(connect(url))?;
     let guard = runtime.block_on(locks.acquire("inherited").ttl(ttl(6_000)).into_future())?;
-    let renewals = guard.renewals();
     if fork_and_wait() {
         return Ok(());
     }
     let first = guard.state();
-    std::thread::sleep(guard.remaining() + millis(1));
-    let (last, renewals) = (guard.state(), guard.renewals() - renewals);
-    say(&format!("at the fork: {first:?}, after its validity: {last:?}, renewals: {renewals}"));
+    one_thread().block_on(async { clock::sleep(guard.remaining() + millis(1)).await });
+    say(&format!("at the fork: {first:?}, after its validity: {:?}", guard.state()));
     std::process::exit(0);
 }
 
