@@ -26,7 +26,8 @@
 //!
 //! A *round* asks all nodes for their votes, and ends when the missing answers cannot change the result. A failed round is released
 //! on all nodes. If its votes may remain on nodes that a majority needs, a task retries that release until they expire.
-//! The clean-up of the request releases them too, also after its runtime has ended. They never count as a holder that refuses it.
+//! A refusal releases them too, and so does the clean-up after an error or after the end of the runtime. A request that ends with
+//! them as its holder gets an error.
 //! The next round has a new owner, so that a late release cannot remove its grant. A waiter's queue entry has a
 //! separate id, and keeps its position over all rounds.
 //!

@@ -17,7 +17,7 @@ use cerrojo_tests::{
 use libtest_mimic::Trial;
 use tokio::task::JoinHandle;
 
-use super::site::{Fleet, Node, refused};
+use super::site::{Fleet, Node, key, refused};
 
 /// No vote expires and no call times out during a test.
 const PATIENT: &str = "ttl_max_ms=3600000&node_limit_ms=30000&call_limit_ms=30000";
@@ -40,6 +40,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("the_votes_of_a_later_round_are_released_after_its_runtime_has_ended", runtime_ends),
         test("a_later_round_that_its_runtime_did_not_finish_is_released", runtime_ends_in_a_round),
         test("the_lost_votes_of_a_request_are_no_holder_that_refuses_it", refused_by_itself),
+        test("a_removed_waiter_releases_its_lost_votes", removed_waiter),
         test("another_holder_refuses_a_request_whose_lost_votes_are_gone", refused_by_another),
         // Proves: unknown-outcome
         test("a_request_reports_the_lost_votes_of_an_earlier_round", lost_in_an_earlier_round),
@@ -51,11 +52,15 @@ pub(crate) fn tests() -> Vec<Trial> {
 /// A client with a connection to each node.
 async fn patient(fleet: &Fleet) -> Outcome<Redlock> {
     let store = Redlock::connect(&fleet.url(PATIENT)).await?;
+    warm_up(fleet, &store).await?;
+    Ok(store)
+}
+
+async fn warm_up(fleet: &Fleet, store: &Redlock) -> Outcome {
     let warm = Locker::new(store.clone()).acquire("b").wait(LONG).await?;
     fleet.held_everywhere("b", &warm).await?;
     warm.release().await?;
-    fleet.held_nowhere("b").await?;
-    Ok(store)
+    fleet.held_nowhere("b").await
 }
 
 /// Cuts these nodes off, and waits until the client has failed to connect to each.
@@ -207,11 +212,37 @@ async fn runtime_ends_in_a_round() -> Outcome {
     Ok(())
 }
 
-/// The task that retries the release has ended with its runtime, so it cannot come first.
+/// The votes are released just after they have refused the round, as the task that retries their release may do.
 async fn refused_by_itself() -> Outcome {
     let fleet = Fleet::start(3)?;
     let (store, request) = after_the_runtime_of(&fleet, fail_in_later_round).await?;
-    assert_eq!(kind(store.acquire(&request).await), Some(ErrorKind::Indeterminate));
+    warm_up(&fleet, &store).await?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.hold(Direction::ToClient))?;
+    let before = fleet.calls()?;
+    let asking = tokio::spawn(async move { store.acquire(&request).await });
+    let have_answered = || Ok(fleet.calls()?.iter().zip(&before).all(|(now, then)| now > then));
+    eventually("all nodes have refused", have_answered).await?;
+    for node in &fleet.nodes {
+        node.server.command(&["DEL", &key("a")])?;
+        node.proxy.heal()?;
+    }
+    assert_eq!(kind(asking.await?), Some(ErrorKind::Indeterminate));
+    Ok(())
+}
+
+/// It ends without an error, so the keeper does not clean up.
+async fn removed_waiter() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = after_the_runtime_of(&fleet, fail_in_later_round).await?;
+    let (locks, name) = (Locker::new(patient(&fleet).await?), request.name().clone());
+    let asking = tokio::spawn(async move { store.acquire(&request.with_wait(LONG)).await });
+    while !asking.is_finished() {
+        if let Some(waiter) = locks.waiters(&name).await?.first() {
+            locks.break_waiter(&name, &waiter.id).await?;
+        }
+        clock::sleep(millis(10)).await;
+    }
+    assert!(matches!(asking.await??, Acquired::Refused(_)));
     assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
     Ok(())
 }

@@ -104,7 +104,7 @@ impl Redlock {
                 failed.may_block |= !inner.owners.rounds_of(request.owner()).is_empty();
                 // An error of the read must not hide that the outcome is unknown.
                 let by_now = if failed.may_block { by_now.unwrap_or(None) } else { by_now? };
-                return Box::pin(self.refused(request, failed, by_now)).await;
+                return self.refused(request, failed, by_now);
             }
             // A named owner must find its grant again. The renewal above protects it from the late release of an earlier round.
             if !request.is_owner_shared() {
@@ -174,10 +174,10 @@ impl Redlock {
         Inspect::holder(self, request.name()).await.map(Some)
     }
 
-    async fn refused(
+    fn refused(
         &self,
         request: &Request,
-        Failed { tally, may_block, .. }: Failed,
+        Failed { tally, may_block, is_own_holder, .. }: Failed,
         by_now: Option<Option<HolderInfo>>,
     ) -> Result<Acquired<RedlockLease>> {
         let format = self.inner.format;
@@ -187,20 +187,18 @@ impl Redlock {
         });
         let is_split = holder.is_none() && tally.is_split(format.owner_len());
         let summary = tally.summary();
+        if is_own_holder {
+            let why = "the votes of an earlier attempt are in the way; ";
+            return Err(not_acquired(ErrorKind::Indeterminate, request.name(), why, summary));
+        }
         let kind = if may_block { ErrorKind::Indeterminate } else { ErrorKind::Unavailable };
         if is_split && !request.is_cancelled() {
             return Err(not_acquired(kind, request.name(), "no client has a majority; ", summary));
         }
-        if summary.status != Status::Conflicted {
-            return Err(not_acquired(kind, request.name(), "", summary));
-        }
-        // The holder may be a round of this request. That is an error, after which the keeper cleans up.
-        let rounds = self.inner.owners.rounds_of(request.owner());
-        if matches!(self.inner.release_rounds(request.name(), rounds).await, Ok(false)) {
+        if summary.status == Status::Conflicted {
             return Ok(Acquired::Refused(Refusal::by(holder).because(summary)));
         }
-        let why = "the votes of an earlier attempt may be in the way; ";
-        Err(not_acquired(ErrorKind::Indeterminate, request.name(), why, summary))
+        Err(not_acquired(kind, request.name(), "", summary))
     }
 }
 
@@ -253,7 +251,16 @@ impl Backend for Redlock {
     async fn acquire(&self, request: &Request) -> Result<Acquired<RedlockLease>> {
         self.offers(request.share())?;
         self.inner.check(request.ttl())?;
-        self.rounds(request).await
+        let acquired = self.rounds(request).await?;
+        // The keeper cleans up only after an error. After one, it would also put a removed waiter back in the queue.
+        if let Acquired::Refused(Refusal { is_removed, .. }) = acquired {
+            let rounds = self.inner.owners.rounds_of(request.owner());
+            let released = Box::pin(self.inner.release_rounds(request.name(), rounds)).await;
+            if !is_removed {
+                released?;
+            }
+        }
+        Ok(acquired)
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {

@@ -349,19 +349,13 @@ impl RedlockClient {
         others.and(own)
     }
 
-    /// Releases the votes of failed rounds. True: one of them had a majority. A round that another process has taken over is
-    /// renewed, and stays.
-    pub(super) async fn release_rounds(
-        &self,
-        name: &LockName,
-        rounds: Vec<OwnerId>,
-    ) -> Result<bool> {
+    /// Releases the votes of failed rounds. A round that another process has taken over is renewed, and stays.
+    pub(super) async fn release_rounds(&self, name: &LockName, rounds: Vec<OwnerId>) -> Result<()> {
         let release =
             |round| self.release_by_owner(name, round, VersionMatch::Only(Version::first()));
         let answers = join_all(rounds.into_iter().map(release)).await;
-        let had_majority = answers.iter().any(Result::is_ok);
         let mut errors = answers.into_iter().filter_map(Result::err);
-        errors.find(|error| error.kind() != ErrorKind::Lost).map_or(Ok(had_majority), Err)
+        errors.find(|error| error.kind() != ErrorKind::Lost).map_or(Ok(()), Err)
     }
 
     pub(super) fn check(&self, ttl: Ttl) -> Result<()> {

@@ -47,6 +47,8 @@ pub(super) struct Failed {
     pub(super) late: Late,
     /// Whether its votes may remain, and the other nodes that have voted are no majority.
     pub(super) may_block: bool,
+    /// Whether the holder that refused it is an earlier round of its request.
+    pub(super) is_own_holder: bool,
     took: Duration,
 }
 
@@ -69,6 +71,8 @@ impl RedlockClient {
         let (name, ttl, identity) = (request.name(), request.ttl(), request.identity());
         let terms = Terms { share: request.share(), ..Terms::new(name, owner, ttl, counted_from) };
         let (limit, ask) = (self.limit(ttl), self.ask_for(&terms, identity, queue_id));
+        // Read before the votes: these rounds may be released just after they have refused this one.
+        let earlier = self.owners.rounds_of(request.owner());
         // The clean-up after a dropped request knows the request's owner, and no other.
         let list = || self.owners.open(request.owner(), owner);
         let open = (owner != request.owner()).then(list);
@@ -112,7 +116,9 @@ impl RedlockClient {
         } else {
             open.into_iter().for_each(OpenRound::end);
         }
-        Err(Failed { tally, late, may_block, took })
+        let holder = tally.holder(owner_len).map(|seen| seen.owner(owner_len));
+        let is_own_holder = earlier.iter().any(|round| holder == Some(&self.format.owner(*round)));
+        Err(Failed { tally, late, may_block, is_own_holder, took })
     }
 
     /// Whether enough is left of the validity to be used.
