@@ -3,7 +3,7 @@
 use std::thread;
 
 use cerrojo::{
-    ErrorKind, Instant, Locker, Once, OwnerId,
+    ErrorKind, Instant, Locker, Once, OwnerId, Share,
     backend::redlock::{Redlock, Status},
     clock,
     spi::{Acquired, Backend, Lease, Request},
@@ -45,6 +45,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         // Proves: unknown-outcome
         test("a_request_reports_the_lost_votes_of_an_earlier_round", lost_in_an_earlier_round),
         test("lost_votes_that_another_process_has_renewed_stay", taken_over),
+        test("lost_votes_of_a_first_round_that_were_renewed_stay", first_round_taken_over),
         test("a_job_reports_lost_votes_although_its_record_cannot_be_read", lost_by_job),
     ]
 }
@@ -219,7 +220,9 @@ async fn refused_by_itself() -> Outcome {
     warm_up(&fleet, &store).await?;
     fleet.nodes.iter().try_for_each(|node| node.proxy.hold(Direction::ToClient))?;
     let before = fleet.calls()?;
-    let asking = tokio::spawn(async move { store.acquire(&request).await });
+    // A writer would ask each node twice.
+    let reader = request.with_share(Share::Shared);
+    let asking = tokio::spawn(async move { store.acquire(&reader).await });
     let have_answered = || Ok(fleet.calls()?.iter().zip(&before).all(|(now, then)| now > then));
     eventually("all nodes have refused", have_answered).await?;
     for node in &fleet.nodes {
@@ -268,10 +271,21 @@ async fn lost_in_an_earlier_round() -> Outcome {
     Ok(())
 }
 
-/// One node stays down, so the client does not forget the round.
 async fn taken_over() -> Outcome {
     let fleet = Fleet::start(3)?;
     let (store, request) = fail_in_later_round(&fleet).await?;
+    renewed_votes_stay(&fleet, &store, &request).await
+}
+
+async fn first_round_taken_over() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request) = (patient(&fleet).await?, Request::new("a".parse()?, ttl(HOUR_MS)));
+    fail_unheard(&fleet, &store, request.clone()).await?;
+    renewed_votes_stay(&fleet, &store, &request).await
+}
+
+/// One node stays down, so the client does not forget the round.
+async fn renewed_votes_stay(fleet: &Fleet, store: &Redlock, request: &Request) -> Outcome {
     let owner = fleet.nodes[0].owner_of("a")?.parse()?;
     let others = Redlock::connect(&format!(
         "redlock://{},{}?restart_grace_ms=0&{PATIENT}",
@@ -281,7 +295,7 @@ async fn taken_over() -> Outcome {
     .await?;
     others.renew(request.name(), owner, ttl(HOUR_MS)).await?;
     fleet.nodes[1..].iter().try_for_each(|node| node.proxy.heal())?;
-    give_back(&store, &request).await;
+    give_back(store, request).await;
     assert_eq!(fleet.held_at("a", owner), 3);
     Ok(())
 }

@@ -256,8 +256,11 @@ impl Backend for Redlock {
         if let Acquired::Refused(Refusal { is_removed, .. }) = acquired {
             let rounds = self.inner.owners.rounds_of(request.owner());
             let released = Box::pin(self.inner.release_rounds(request.name(), rounds)).await;
-            if !is_removed {
-                released?;
+            match released {
+                Err(error) if is_removed => {
+                    tell!(debug, lock = request.name().as_str(), %error, "votes may remain");
+                }
+                released => released?,
             }
         }
         Ok(acquired)

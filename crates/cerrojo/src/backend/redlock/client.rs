@@ -343,8 +343,11 @@ impl RedlockClient {
     pub(super) async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.owners.note_spent(owner);
         let mut rounds = self.owners.rounds_of(owner);
+        let has_failed = rounds.contains(&owner);
         rounds.retain(|round| *round != owner);
-        let own = self.release_by_owner(name, owner, VersionMatch::Any);
+        let which =
+            if has_failed { VersionMatch::Only(Version::first()) } else { VersionMatch::Any };
+        let own = self.release_by_owner(name, owner, which);
         let (own, others) = tokio::join!(own, self.release_rounds(name, rounds));
         others.and(own)
     }
