@@ -2,11 +2,16 @@
 
 use std::{io, sync::Arc};
 
-use cerrojo::{Break, ErrorKind, backend::etcd::Writes};
+use cerrojo::{
+    Break, ErrorKind,
+    backend::etcd::Writes,
+    spi::{Acquired, Backend, Request},
+};
+use cerrojo_testbed::Proxy;
 use cerrojo_tests::{
     LONG, Outcome,
     consensus::{ENDLESS_MS, Servers},
-    goes_on, is_lost, kind, named, soon, ttl,
+    goes_on, is_lost, kind, named, soon, ttl, until,
     waiter::NAME,
 };
 use libtest_mimic::Trial;
@@ -25,6 +30,7 @@ pub(crate) fn tests(sites: &Sites) -> Vec<Trial> {
         self::what_was_written_without_room_is_never_told_as_not_done,
         self::without_room_locks_are_kept_handed_over_and_released,
         self::without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in,
+        self::without_room_a_waiter_that_asks_again_keeps_its_place,
     ]
 }
 
@@ -80,21 +86,14 @@ async fn written_without_room(site: &Site) -> Outcome<usize> {
     Ok(done.len())
 }
 
-/// Writes until the server refuses even one byte.
+/// Writes until the server raises its alarm. From then on it refuses every write.
 async fn fill(site: &Site) -> Outcome {
-    for bytes in [PIECE * 16, PIECE, 1] {
-        let value = "x".repeat(bytes.min(100_000));
-        let mut number = 0;
-        while etcdctl(
-            &site.servers,
-            &["put", &format!("{}/data/{bytes}/{number}", site.root), &value],
-        )
-        .is_ok()
-        {
-            number += 1;
-        }
-    }
-    Ok(())
+    let (key, value) = (format!("{}/data", site.root), "x".repeat(100_000));
+    until("a full server", async || {
+        while etcdctl(&site.servers, &["put", &key, &value]).is_ok() {}
+        Ok(etcdctl(&site.servers, &["alarm", "list"])?.contains("NOSPACE"))
+    })
+    .await
 }
 
 /// Some versions refuse every transaction when they are full, even one that only reads or deletes.
@@ -111,7 +110,6 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
         tokio::spawn(async move { other.acquire(NAME).ttl(ttl(6_000)).wait(LONG * 2).await });
     site.until_queued(2).await?;
     fill(&site).await?;
-    assert!(etcdctl(&site.servers, &["alarm", "list"])?.contains("NOSPACE"));
     goes_on(&held).await?;
     held.release().await?;
     let next = soon("the next", waiter).await???;
@@ -133,7 +131,7 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
     Ok(())
 }
 
-/// The waiter's entry is on a short lease, and cannot move to a longer one.
+/// The entries of the first two waiters are on short leases, and cannot move to longer ones. One of these has been used before.
 async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site: Site) -> Outcome {
     let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
     let wait = |locks: Locks, ttl_ms| {
@@ -141,14 +139,42 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
     };
     let first = wait(site.locks().await?, ENDLESS_MS);
     site.until_queued(2).await?;
-    let second = wait(site.locks().await?, 6_000);
+    let used = site.locks().await?;
+    used.acquire("other").ttl(ttl(ENDLESS_MS)).await?.release().await?;
+    let second = wait(used, ENDLESS_MS);
     site.until_queued(3).await?;
+    let third = wait(site.locks().await?, 6_000);
+    site.until_queued(4).await?;
     fill(&site).await?;
     held.release().await?;
-    let next = soon("the next", second).await???;
-    assert!(!first.is_finished());
-    first.abort();
+    let next = soon("the next", third).await???;
+    for waiter in [first, second] {
+        assert!(!waiter.is_finished());
+        waiter.abort();
+    }
     goes_on(&next).await?;
     next.release().await?;
     site.until_queued(0).await
+}
+
+/// The keeper asks again in the same way after a call has failed.
+async fn without_room_a_waiter_that_asks_again_keeps_its_place(site: Site) -> Outcome {
+    let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
+    let proxy = Proxy::start(site.ports()[0])?;
+    let store = connect(&site.url_at(&[proxy.port()], "")).await?;
+    let request = Request::new(NAME.parse()?, ttl(6_000)).with_wait(LONG * 2);
+    let ask = || {
+        let (store, request) = (store.clone(), request.clone());
+        tokio::spawn(async move { store.acquire(&request).await })
+    };
+    let waiter = ask();
+    site.until_queued(2).await?;
+    fill(&site).await?;
+    proxy.refuse()?;
+    proxy.reset()?;
+    assert!(soon("a failed call", waiter).await??.is_err());
+    proxy.heal()?;
+    held.release().await?;
+    let is_granted = async || Ok(matches!(ask().await?, Ok(Acquired::Granted(_))));
+    until("the grant", is_granted).await
 }

@@ -129,7 +129,15 @@ impl EtcdSession {
             ])
             .otherwise([RequestOp::get(&key)]);
         loop {
-            match self.ask_versioned(Lane::Asking, enter.clone(), &queue).await? {
+            let outcome = match self.ask_versioned(Lane::Asking, enter.clone(), &queue).await {
+                Err(full) if full.is_database_full() => {
+                    let found = Box::pin(self.reenter_without_room(request, &key)).await;
+                    // Only the first error says that the entry may have been written.
+                    return found.ok().flatten().map(Some).ok_or(full);
+                }
+                outcome => outcome?,
+            };
+            match outcome {
                 Versioned::Done(answer) => {
                     let mut entry =
                         Entry::made((&key, self.lease), answer.revision(), (share, note))?;
@@ -149,6 +157,24 @@ impl EtcdSession {
                 Versioned::Outdated => {}
             }
         }
+    }
+
+    /// Finds the entry of an earlier attempt, since a full database refuses [`Self::try_enter`] even if that would write nothing.
+    ///
+    /// An entry that needs a longer lease cannot get one, and is removed. The attempts would keep it alive, and block the queue.
+    async fn reenter_without_room(
+        &self,
+        request: &Request,
+        key: &[u8],
+    ) -> Result<Option<(Entry, Position)>, EtcdError> {
+        let found = self.store.link.ask(RangeRequest::one(key)).await?.one();
+        let Some(own) = found.filter(|own| own.lease == self.lease) else { return Ok(None) };
+        let mut entry = Entry::new(own)?;
+        if self.ttl < request.ttl() {
+            return self.remove(&entry).await.map(|_| None);
+        }
+        let position = self.position(&mut entry).await?;
+        Ok(Some((entry, position)))
     }
 
     /// What the queue says to a request for a share, before that has an entry. A condition cannot add up shares.
