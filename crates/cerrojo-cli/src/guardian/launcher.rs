@@ -23,6 +23,8 @@ use nix::{
     },
 };
 use rustix::{
+    event::{PollFd, PollFlags, poll},
+    io::retry_on_intr,
     process::{Signal, getppid, set_parent_process_death_signal},
     stdio::{dup2_stderr, dup2_stdin, dup2_stdout},
 };
@@ -53,12 +55,13 @@ fn launch(runner: &OwnedFd, words: &[OsString]) -> io::Result<()> {
     let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     let guardian = guardian.to_str().and_then(|id| id.parse().ok());
     die_with(guardian)?;
+    let is_terminated = await_runner(runner, guardian)?;
     let Some((Start { environment }, descriptors)) = message::receive_with(runner)? else {
         return Ok(());
     };
     adopt_streams(&descriptors)?;
-    let pending = pending_signals()?;
-    if pending.iter().any(|signal| is_termination(signal, guardian)) {
+    let pending = take(&signals_of(&SigSet::all())?)?;
+    if is_terminated || pending.iter().any(|signal| is_termination(signal, guardian)) {
         return Ok(());
     }
     mask.thread_set_mask()?;
@@ -93,16 +96,33 @@ fn die_with(guardian: Option<i32>) -> io::Result<()> {
     }
 }
 
-/// Takes the signals that have arrived while all were blocked.
-fn pending_signals() -> io::Result<Vec<siginfo>> {
-    let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
-    let pending = SignalFd::with_flags(&SigSet::all(), flags)?;
-    Ok(iter::from_fn(|| pending.read_signal().transpose()).collect::<Result<_, _>>()?)
+/// Waits until the runner has sent its message or is gone. Returns whether the guardian's TERM came meanwhile.
+///
+/// It takes each TERM at once. Signals do not queue, so a pending TERM of another process would hide the guardian's.
+fn await_runner(runner: &OwnedFd, guardian: Option<i32>) -> io::Result<bool> {
+    let terms = signals_of(&NixSignal::SIGTERM.into())?;
+    let mut is_terminated = false;
+    loop {
+        let mut events = [PollFd::new(runner, PollFlags::IN), PollFd::new(&terms, PollFlags::IN)];
+        retry_on_intr(|| poll(&mut events, None))?;
+        is_terminated |= take(&terms)?.iter().any(|signal| is_termination(signal, guardian));
+        let [from_runner, _] = events;
+        if !from_runner.revents().is_empty() {
+            return Ok(is_terminated);
+        }
+    }
+}
+
+fn signals_of(kinds: &SigSet) -> io::Result<SignalFd> {
+    Ok(SignalFd::with_flags(kinds, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?)
+}
+
+/// Takes the signals that have arrived while they were blocked.
+fn take(signals: &SignalFd) -> io::Result<Vec<siginfo>> {
+    Ok(iter::from_fn(|| signals.read_signal().transpose()).collect::<Result<_, _>>()?)
 }
 
 /// Whether this is the guardian's TERM. It forwards none before the command runs, so the lease is lost or about to end.
-///
-/// Signals do not queue. If another process has sent TERM to the launcher alone, the command starts, and gets only KILL.
 fn is_termination(signal: &siginfo, guardian: Option<i32>) -> bool {
     kind(signal) == Some(NixSignal::SIGTERM) && i32::try_from(signal.ssi_pid).ok() == guardian
 }

@@ -52,6 +52,9 @@ fn with_stopped_launcher(world: &World, command_words: &[&str]) -> (Running, Run
     let processes = RunProcesses::of(&run);
     eventually("it says that it waits", || !run.said().is_empty());
     eventually("the launcher blocks signals", || processes.command.blocks(Signal::TERM));
+    // Signals do not queue, so one that stayed pending would hide the guardian's.
+    processes.command.signal(Signal::TERM);
+    eventually("it has taken a stray TERM", || !processes.command.awaits(Signal::TERM));
     processes.command.signal(Signal::STOP);
     eventually("a launcher that stands still", || processes.command.is_stopped());
     world.let_go();
