@@ -3,8 +3,8 @@
 use std::thread;
 
 use cerrojo::{
-    ErrorKind, Instant, Locker, Once, OwnerId, Share,
-    backend::redlock::{Redlock, Status},
+    ApproximateGuard, ErrorKind, Instant, Locker, Once, OwnerId, Share,
+    backend::redlock::{Redlock, RedlockLease, Status},
     clock,
     spi::{Acquired, Backend, Lease, Request},
 };
@@ -42,6 +42,8 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("the_lost_votes_of_a_request_are_no_holder_that_refuses_it", refused_by_itself),
         test("a_removed_waiter_releases_its_lost_votes", removed_waiter),
         test("another_holder_refuses_a_request_whose_lost_votes_are_gone", refused_by_another),
+        // Proves: unknown-outcome
+        test("a_refusal_is_unknown_if_the_lost_votes_cannot_be_released", refused_and_cut_off),
         // Proves: unknown-outcome
         test("a_request_reports_the_lost_votes_of_an_earlier_round", lost_in_an_earlier_round),
         test("lost_votes_that_another_process_has_renewed_stay", taken_over),
@@ -213,18 +215,26 @@ async fn runtime_ends_in_a_round() -> Outcome {
     Ok(())
 }
 
+/// Begins a round, and waits until each node has answered. A writer would ask each node twice.
+async fn ask_as_reader(
+    fleet: &Fleet,
+    store: Redlock,
+    request: Request,
+) -> Outcome<JoinHandle<cerrojo::Result<Acquired<RedlockLease>>>> {
+    let (before, reader) = (fleet.calls()?, request.with_share(Share::Shared));
+    let asking = tokio::spawn(async move { store.acquire(&reader).await });
+    let have_answered = || Ok(fleet.calls()?.iter().zip(&before).all(|(now, then)| now > then));
+    eventually("all nodes have answered", have_answered).await?;
+    Ok(asking)
+}
+
 /// The votes are released just after they have refused the round, as the task that retries their release may do.
 async fn refused_by_itself() -> Outcome {
     let fleet = Fleet::start(3)?;
     let (store, request) = after_the_runtime_of(&fleet, fail_in_later_round).await?;
     warm_up(&fleet, &store).await?;
     fleet.nodes.iter().try_for_each(|node| node.proxy.hold(Direction::ToClient))?;
-    let before = fleet.calls()?;
-    // A writer would ask each node twice.
-    let reader = request.with_share(Share::Shared);
-    let asking = tokio::spawn(async move { store.acquire(&reader).await });
-    let have_answered = || Ok(fleet.calls()?.iter().zip(&before).all(|(now, then)| now > then));
-    eventually("all nodes have refused", have_answered).await?;
+    let asking = ask_as_reader(&fleet, store, request).await?;
     for node in &fleet.nodes {
         node.server.command(&["DEL", &key("a")])?;
         node.proxy.heal()?;
@@ -250,16 +260,37 @@ async fn removed_waiter() -> Outcome {
     Ok(())
 }
 
-/// The client still lists the round, since its task never ended.
-async fn refused_by_another() -> Outcome {
-    let fleet = Fleet::start(3)?;
-    let (store, request) = after_the_runtime_of(&fleet, fail_in_later_round).await?;
+/// A request whose lost votes have given way to a holder. The client still lists their round, since its task never ended.
+async fn behind_a_holder(fleet: &Fleet) -> Outcome<(Redlock, Request, ApproximateGuard)> {
+    let (store, request) = after_the_runtime_of(fleet, fail_in_later_round).await?;
     give_back(&store, &request).await;
     fleet.held_nowhere("a").await?;
-    let holder = Locker::new(patient(&fleet).await?).try_acquire("a").ttl(ttl(HOUR_MS)).await?;
+    let holder = Locker::new(patient(fleet).await?).try_acquire("a").ttl(ttl(HOUR_MS)).await?;
     fleet.held_everywhere("a", &holder).await?;
+    Ok((store, request, holder))
+}
+
+async fn refused_by_another() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request, holder) = behind_a_holder(&fleet).await?;
     assert!(matches!(store.acquire(&request).await?, Acquired::Refused(_)));
     assert_eq!(fleet.held_at("a", holder.owner()), 3);
+    Ok(())
+}
+
+/// The nodes refuse the round, and get no call after that.
+async fn refused_and_cut_off() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (store, request, _holder) = behind_a_holder(&fleet).await?;
+    warm_up(&fleet, &store).await?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.hold(Direction::ToClient))?;
+    let asking = ask_as_reader(&fleet, store, request).await?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.cut_after(Direction::ToServer, 0))?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.refuse())?;
+    fleet.nodes.iter().try_for_each(|node| node.proxy.flow(Direction::ToClient))?;
+    let error = asking.await?.err().ok_or("no error")?;
+    assert_eq!(error.kind(), ErrorKind::Indeterminate);
+    assert!(error.to_string().contains("the request to release `a` failed"), "{error}");
     Ok(())
 }
 
