@@ -120,7 +120,8 @@ pub(super) fn takes_over(program: &str) -> bool {
 /// The words in the names of the tests that `cargo xtask test` leaves to a part, each after its program.
 const LEFT_TO_PARTS: &[(&str, &str)] = &[
     ("cerrojo-tests/zookeeper", "[faults]"),
-    ("cerrojo-lab/torture", "::postgres"),
+    ("cerrojo-lab/torture", "a_seeded_round_breaks_no_promise"),
+    ("cerrojo-cli/serve", "[crowd]"),
     (PAGE, "accessibility::"),
     (PAGE, "live::"),
     (PAGE, "proxies::"),
@@ -281,8 +282,9 @@ mod tests {
             let runs = |part: &Part| match part.work {
                 Work::Tests(names, args) => {
                     let skips_others =
-                        |arg: &&str| arg.starts_with("--skip=") && !arg.contains(tests);
-                    names.contains(program) && args.iter().all(skips_others)
+                        |arg: &str| arg.starts_with("--skip=") && !arg.contains(tests);
+                    let args = args.join("\n").replace("--skip\n", "--skip=");
+                    names.contains(program) && args.lines().all(skips_others)
                 }
                 _ => false,
             };
