@@ -86,7 +86,7 @@ async fn written_without_room(site: &Site) -> Outcome<usize> {
     Ok(done.len())
 }
 
-/// Writes until the server raises its alarm. From then on it refuses every write.
+/// Writes until the server raises its alarm. From then on it refuses every plain write.
 async fn fill(site: &Site) -> Outcome {
     let (key, value) = (format!("{}/data", site.root), "x".repeat(100_000));
     until("a full server", async || {
@@ -131,7 +131,7 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
     Ok(())
 }
 
-/// The entries of the first two waiters are on short leases, and cannot move to longer ones. One of these has been used before.
+/// The entries of the first two waiters are on short leases, and cannot move to longer ones.
 async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site: Site) -> Outcome {
     let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
     let wait = |locks: Locks, ttl_ms| {
@@ -139,6 +139,7 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
     };
     let first = wait(site.locks().await?, ENDLESS_MS);
     site.until_queued(2).await?;
+    // With a session that has had a lock, a waiter knows that its move has failed. It then asks again with the same entry.
     let used = site.locks().await?;
     used.acquire("other").ttl(ttl(ENDLESS_MS)).await?.release().await?;
     let second = wait(used, ENDLESS_MS);
@@ -169,6 +170,10 @@ async fn without_room_a_waiter_that_asks_again_keeps_its_place(site: Site) -> Ou
     };
     let waiter = ask();
     site.until_queued(2).await?;
+    let other = site.locks().await?;
+    let behind =
+        tokio::spawn(async move { other.acquire(NAME).ttl(ttl(6_000)).wait(LONG * 2).await });
+    site.until_queued(3).await?;
     fill(&site).await?;
     proxy.refuse()?;
     proxy.reset()?;
@@ -176,5 +181,7 @@ async fn without_room_a_waiter_that_asks_again_keeps_its_place(site: Site) -> Ou
     proxy.heal()?;
     held.release().await?;
     let is_granted = async || Ok(matches!(ask().await?, Ok(Acquired::Granted(_))));
-    until("the grant", is_granted).await
+    until("the grant", is_granted).await?;
+    assert!(!behind.is_finished());
+    Ok(())
 }

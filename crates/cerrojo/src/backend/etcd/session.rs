@@ -170,7 +170,8 @@ impl EtcdSession {
         let found = self.store.link.ask(RangeRequest::one(key)).await?.one();
         let Some(own) = found.filter(|own| own.lease == self.lease) else { return Ok(None) };
         let mut entry = Entry::new(own)?;
-        if self.ttl < request.ttl() {
+        // A refused first request may have been written. Until the session's key is known, nobody watches for its end.
+        if self.ttl < request.ttl() || self.versions.newest() == 0 {
             return self.remove(&entry).await.map(|_| None);
         }
         let position = self.position(&mut entry).await?;
