@@ -98,7 +98,8 @@ fn die_with(guardian: Option<i32>) -> io::Result<()> {
 
 /// Waits until the runner has sent its message or is gone. Returns whether the guardian's TERM came meanwhile.
 ///
-/// It takes each TERM at once. Signals do not queue, so a pending TERM of another process would hide the guardian's.
+/// Signals do not queue, so it takes each TERM when it comes. A stopped launcher cannot: there, another process's TERM hides the
+/// guardian's, and the command starts and gets only KILL.
 fn await_runner(runner: &OwnedFd, guardian: Option<i32>) -> io::Result<bool> {
     let terms = signals_of(&NixSignal::SIGTERM.into())?;
     let mut is_terminated = false;

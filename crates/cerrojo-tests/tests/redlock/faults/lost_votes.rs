@@ -215,7 +215,7 @@ async fn runtime_ends_in_a_round() -> Outcome {
     Ok(())
 }
 
-/// Begins a round, and waits until each node has answered. A writer would ask each node twice.
+/// Begins a round, and waits until each node has answered. It asks as a reader, since a writer asks each node twice.
 async fn ask_as_reader(
     fleet: &Fleet,
     store: Redlock,
