@@ -3,7 +3,12 @@
 //!
 //! A waiter that may enter moves its entry to a session with the lock's own TTL, and then holds the lock.
 
-use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    pin::Pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use super::{
     Dismissal, Position, Session, SessionStore,
@@ -280,6 +285,8 @@ impl<S: SessionStore> Client<S> {
             }
         }
         self.mark_uncertain(short.session(), request);
+        // Otherwise each attempt would go on with this entry, and block the queue.
+        self.mark_moved(request, &Weak::new());
         Err(why.unwrap_or_else(|| {
             let message = format!("`{}` is free, but could not be given its TTL", request.name());
             Error::new(ErrorKind::Unavailable, message)

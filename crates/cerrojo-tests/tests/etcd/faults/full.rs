@@ -5,13 +5,14 @@ use std::{io, sync::Arc};
 use cerrojo::{
     Break, ErrorKind,
     backend::etcd::Writes,
-    spi::{Acquired, Backend, Request},
+    clock,
+    spi::{Acquired, Backend, Lease, Request},
 };
 use cerrojo_testbed::Proxy;
 use cerrojo_tests::{
     LONG, Outcome,
     consensus::{ENDLESS_MS, Servers},
-    goes_on, is_lost, kind, named, soon, ttl, until,
+    goes_on, is_lost, kind, millis, named, soon, ttl, until,
     waiter::NAME,
 };
 use libtest_mimic::Trial;
@@ -160,15 +161,14 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
 
 /// The keeper asks again in the same way after a call has failed.
 async fn without_room_a_waiter_that_asks_again_keeps_its_place(site: Site) -> Outcome {
-    let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
+    let held = site.locks().await?.acquire(NAME).ttl(ttl(6_000)).await?;
     let proxy = Proxy::start(site.ports()[0])?;
     let store = connect(&site.url_at(&[proxy.port()], "")).await?;
     let request = Request::new(NAME.parse()?, ttl(6_000)).with_wait(LONG * 2);
-    let ask = || {
+    let waiter = tokio::spawn({
         let (store, request) = (store.clone(), request.clone());
-        tokio::spawn(async move { store.acquire(&request).await })
-    };
-    let waiter = ask();
+        async move { store.acquire(&request).await }
+    });
     site.until_queued(2).await?;
     let other = site.locks().await?;
     let behind =
@@ -179,9 +179,21 @@ async fn without_room_a_waiter_that_asks_again_keeps_its_place(site: Site) -> Ou
     proxy.reset()?;
     assert!(soon("a failed call", waiter).await??.is_err());
     proxy.heal()?;
+    let waiter = tokio::spawn(async move {
+        loop {
+            match store.acquire(&request).await {
+                Err(_) => clock::sleep(millis(10)).await,
+                Ok(acquired) => return acquired,
+            }
+        }
+    });
+    goes_on(&held).await?;
+    assert!(!waiter.is_finished());
     held.release().await?;
-    let is_granted = async || Ok(matches!(ask().await?, Ok(Acquired::Granted(_))));
-    until("the grant", is_granted).await?;
+    let Acquired::Granted(mut lease) = soon("the grant", waiter).await?? else {
+        return Err("refused".into());
+    };
     assert!(!behind.is_finished());
-    Ok(())
+    lease.release().await?;
+    Ok(soon("the next", behind).await???.release().await?)
 }

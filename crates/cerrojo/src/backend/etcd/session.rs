@@ -96,6 +96,13 @@ impl EtcdSession {
         txn.failure.push(RequestOp::get(&self.key));
         let answer = self.store.batches.enter(lane, txn, queue).await;
         pending.run_if(answer.as_ref().is_err_and(EtcdError::may_come_late));
+        // A full database may write first, and then refuse.
+        if rewrite.is_some()
+            && answer.as_ref().is_err_and(EtcdError::is_database_full)
+            && let Ok(Some(key)) = Box::pin(self.read(&self.key)).await
+        {
+            self.versions.learn(key.mod_revision);
+        }
         let answer = answer?;
         if answer.succeeded {
             if rewrite.is_some() {
@@ -131,7 +138,7 @@ impl EtcdSession {
         loop {
             let outcome = match self.ask_versioned(Lane::Asking, enter.clone(), &queue).await {
                 Err(full) if full.is_database_full() => {
-                    let found = Box::pin(self.reenter_without_room(request, &key)).await;
+                    let found = Box::pin(self.reenter_without_room(&key)).await;
                     // Only the first error says that the entry may have been written.
                     return found.ok().flatten().map(Some).ok_or(full);
                 }
@@ -160,22 +167,20 @@ impl EtcdSession {
     }
 
     /// Finds the entry of an earlier attempt, since a full database refuses [`Self::try_enter`] even if that would write nothing.
-    ///
-    /// An entry that needs a longer lease cannot get one, and is removed. The attempts would keep it alive, and block the queue.
     async fn reenter_without_room(
         &self,
-        request: &Request,
         key: &[u8],
     ) -> Result<Option<(Entry, Position)>, EtcdError> {
-        let found = self.store.link.ask(RangeRequest::one(key)).await?.one();
-        let Some(own) = found.filter(|own| own.lease == self.lease) else { return Ok(None) };
+        // Until the session's key is known, nobody watches for its end.
+        let is_usable = |own: &KeyValue| own.lease == self.lease && self.versions.newest() != 0;
+        let Some(own) = self.read(key).await?.filter(is_usable) else { return Ok(None) };
         let mut entry = Entry::new(own)?;
-        // A refused first request may have been written. Until the session's key is known, nobody watches for its end.
-        if self.ttl < request.ttl() || self.versions.newest() == 0 {
-            return self.remove(&entry).await.map(|_| None);
-        }
         let position = self.position(&mut entry).await?;
         Ok(Some((entry, position)))
+    }
+
+    async fn read(&self, key: &[u8]) -> Result<Option<KeyValue>, EtcdError> {
+        Ok(self.store.link.ask(RangeRequest::one(key)).await?.one())
     }
 
     /// What the queue says to a request for a share, before that has an entry. A condition cannot add up shares.
@@ -323,8 +328,8 @@ impl EtcdSession {
     }
 
     async fn is_detached(&self, lease: i64) -> Result<bool, EtcdError> {
-        let session = RangeRequest::one(&self.store.space.session(lease));
-        Ok(self.store.link.ask(session).await?.one().is_some_and(|it| it.value == DETACHED))
+        let session = self.read(&self.store.space.session(lease)).await?;
+        Ok(session.is_some_and(|it| it.value == DETACHED))
     }
 
     async fn rewrite(&self, entry: &mut Entry) -> Result<bool, EtcdError> {

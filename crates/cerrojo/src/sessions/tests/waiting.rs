@@ -120,6 +120,26 @@ async fn a_waiter_whose_entry_cannot_move_back_gets_an_error_and_no_short_lease(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_waiter_that_cannot_get_its_ttl_lets_the_next_one_in_though_it_asks_again() {
+    let script = Script::default();
+    script.try_without_entry();
+    script.refuse_moves();
+    let mut held = granted(&shared(&script), "a", secs(300)).await;
+    let wait = |ttl| {
+        let (locks, waits) = (shared(&script), Request::new(name("a"), ttl));
+        let waits = waits.with_wait(Wait::Forever);
+        tokio::spawn(async move { while ask(&locks, &waits).await.is_err() {} })
+    };
+    let first = wait(secs(300));
+    pass(Duration::from_millis(20)).await;
+    let second = wait(secs(6));
+    pass(Duration::from_millis(20)).await;
+    held.release().await.unwrap();
+    pass(Duration::from_secs(1)).await;
+    assert_eq!((first.is_finished(), second.is_finished()), (false, true));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_waiter_keeps_its_place_though_its_moves_are_not_answered() {
     let script = Script::default();
     let mut held = granted(&shared(&script), "a", secs(300)).await;
