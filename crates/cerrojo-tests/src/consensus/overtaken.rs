@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use cerrojo::{Break, ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, clock};
+use cerrojo::{
+    Break, ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, clock,
+    spi::{Acquired, Backend, Lease, Request},
+};
 use cerrojo_testbed::{Direction, Proxy};
 
 use super::{
@@ -88,6 +91,32 @@ async fn held(locks: &Locker<impl Fenced>, ttl_ms: u64) -> Outcome<FencedGuard> 
 async fn stands<S: Store>(site: &Site<S>, guard: &FencedGuard) -> Outcome {
     assert!(site.locks().await?.try_acquire(NAME).await.is_err(), "two at once");
     assert_ne!(guard.state(), LeaseState::Lost);
+    Ok(())
+}
+
+/// The first attempt makes the entry, the second is delayed, and the third finds the entry.
+// Proves: unknown-outcome
+pub async fn a_repeated_request_that_arrives_after_the_release_makes_no_entry<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let detour = Detour::start(&site)?;
+    let store = S::connect(&detour.url(&site)).await?;
+    let locks = Locker::new(store.clone());
+    let _beside = locks.acquire("beside").ttl(ttl(ENDLESS_MS)).await?;
+    let request = Request::new(name(), ttl(ENDLESS_MS));
+    detour.slow.hold(Direction::ToClient)?;
+    assert_eq!(kind(store.acquire(&request).await), Some(ErrorKind::Indeterminate));
+    detour.slow.heal()?;
+    until("a connection", async || Ok(locks.holder(&name()).await.is_ok_and(|it| it.is_some())))
+        .await?;
+    detour.delay()?;
+    let granted = async || match store.acquire(&request).await {
+        Ok(Acquired::Granted(mut lease)) => Ok(lease.release().await.map(|()| true)?),
+        _ => Ok(false),
+    };
+    until("a grant", granted).await?;
+    detour.arrived().await?;
+    assert_eq!(site.queue(NAME)?.len(), 0);
     Ok(())
 }
 

@@ -6,7 +6,11 @@ pub(crate) mod site;
 mod users;
 mod writes;
 
-use cerrojo_tests::{Group, consensus, rounds};
+use cerrojo_tests::{
+    Group,
+    consensus::{self, overtaken},
+    named, rounds,
+};
 
 use self::site::Sites;
 
@@ -15,6 +19,9 @@ pub(crate) fn group() -> Group {
     let mut all = consensus::tests(&sites, rounds(12, 200));
     all.push(consensus::many_faults(&sites, rounds(2, 60)));
     all.extend(consensus::owners(&sites));
+    all.extend(named![|name, proof| sites.apart(name, proof);
+        overtaken::a_repeated_request_that_arrives_after_the_release_makes_no_entry,
+    ]);
     all.extend(users::tests(&sites));
     all.extend(full::tests(&sites));
     all.extend(writes::tests(&sites));

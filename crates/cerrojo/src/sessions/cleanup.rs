@@ -56,6 +56,8 @@ impl LastHeartbeat {
 pub(super) struct Removal<E> {
     pub(super) target: Target<E>,
     pub(super) due: Instant,
+    /// Whether an attempt had no certain answer, and may still arrive.
+    pub(super) was_sent: bool,
 }
 
 /// An owner and its lock. A client that uses one id for two locks must not cancel the removals of the other.
@@ -194,7 +196,7 @@ impl<S: Session> CleanupTask<S> {
     /// a whole queue, so a round has only one.
     async fn remove_due(&mut self) {
         let (now, session, mut may_withdraw) = (Instant::now(), &*self.session, true);
-        let is_next = |Removal { target, due }: &mut Removal<_>| {
+        let is_next = |Removal { target, due, .. }: &mut Removal<_>| {
             *due <= now
                 && !self.moves.contains_key(target.key())
                 && (matches!(target, Target::Entry(..)) || mem::take(&mut may_withdraw))
@@ -209,6 +211,7 @@ impl<S: Session> CleanupTask<S> {
             return;
         }
         let due = Instant::now() + self.backoff.next(PAUSES);
-        self.removals.extend(failed.into_iter().map(|target| Removal { target, due }));
+        let again = |target| Removal { target, due, was_sent: true };
+        self.removals.extend(failed.into_iter().map(again));
     }
 }

@@ -16,7 +16,7 @@ use std::{sync::Arc, time::Duration};
 use super::{
     FoundEntry, Position, Session, SessionStore,
     cleanup::{OwnerKey, Target},
-    client::{Client, SlotOf},
+    client::{Client, SlotOf, all_of},
     store::EntryOf,
     waiting::{Outcome, WAITER_TTL, leave, make_way},
 };
@@ -140,13 +140,19 @@ impl<S: SessionStore> Client<S> {
         request: &Request,
         may_have_asked: bool,
     ) -> Result<Entered<S>> {
-        let has_cancelled =
-            may_have_asked && !live.cancel_removals(OwnerKey::of(request)).await.is_empty();
+        let cancelled = match may_have_asked {
+            true => live.cancel_removals(OwnerKey::of(request)).await,
+            false => Vec::new(),
+        };
+        if cancelled.iter().any(|removal| removal.was_sent) {
+            // A removal that still arrives would end a grant of the old entry. It cannot hit a new one.
+            Box::pin(live.remove(all_of(request))).await?;
+        }
         // The entry and the heartbeat share one round trip.
         let (entered, heartbeat) =
             tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
         let Some((entry, position)) = entered? else {
-            if has_cancelled {
+            if !cancelled.is_empty() {
                 // The earlier request may still arrive.
                 live.session.withdraw(request.name(), request.owner()).await?;
             }

@@ -83,6 +83,7 @@ pub(super) fn shared(error: Arc<Error>) -> Error {
 pub(super) struct RemovalGuard<'a, S: Session> {
     live: &'a LiveSession<S>,
     target: Option<Target<S::Entry>>,
+    was_sent: bool,
 }
 
 impl<S: Session> RemovalGuard<'_, S> {
@@ -93,6 +94,7 @@ impl<S: Session> RemovalGuard<'_, S> {
     /// Removes now. If that fails or is cancelled, the removal is scheduled.
     pub(super) async fn remove(mut self) -> Result<bool> {
         let Some(target) = &self.target else { return Ok(false) };
+        self.was_sent = true;
         let removed = target.remove_from(&*self.live.session).await;
         if is_done(&removed) {
             self.target = None;
@@ -104,7 +106,8 @@ impl<S: Session> RemovalGuard<'_, S> {
 impl<S: Session> Drop for RemovalGuard<'_, S> {
     fn drop(&mut self) {
         if let Some(target) = self.target.take() {
-            self.live.remove_at(target, Instant::now());
+            let (due, was_sent) = (Instant::now(), self.was_sent);
+            self.live.send(Command::Remove(Removal { target, due, was_sent }));
         }
     }
 }
@@ -271,12 +274,12 @@ impl<S: Session> LiveSession<S> {
 
     /// A guard whose removal is due at once.
     pub(super) fn removal_guard(&self, target: Target<S::Entry>) -> RemovalGuard<'_, S> {
-        RemovalGuard { live: self, target: Some(target) }
+        RemovalGuard { live: self, target: Some(target), was_sent: false }
     }
 
     /// Schedules a removal.
     pub(super) fn remove_at(&self, target: Target<S::Entry>, due: Instant) {
-        self.send(Command::Remove(Removal { target, due }));
+        self.send(Command::Remove(Removal { target, due, was_sent: false }));
     }
 
     /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll. So the caller needs a guard,

@@ -8,7 +8,7 @@ use cerrojo::{
     clock,
     spi::{Acquired, Backend, Lease, Request},
 };
-use cerrojo_testbed::Proxy;
+use cerrojo_testbed::{Direction, Proxy};
 use cerrojo_tests::{
     LONG, Outcome,
     consensus::{ENDLESS_MS, Servers},
@@ -140,14 +140,22 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
     };
     let first = wait(site.locks().await?, ENDLESS_MS);
     site.until_queued(2).await?;
-    // With a session that has had a lock, a waiter knows that its move has failed. It then asks again with the same entry.
-    let used = site.locks().await?;
-    used.acquire("other").ttl(ttl(ENDLESS_MS)).await?.release().await?;
+    // This client has both sessions in use. So it knows that its move has failed, and its short session lives on.
+    let proxy = Proxy::start(site.ports()[0])?;
+    let store = connect(&site.url_at(&[proxy.port()], "")).await?;
+    let used = Locks::new(store.clone());
+    let _long = used.acquire("long").ttl(ttl(ENDLESS_MS)).await?;
+    let _short = used.acquire("short").ttl(ttl(6_000)).await?;
     let second = wait(used, ENDLESS_MS);
     site.until_queued(3).await?;
     let third = wait(site.locks().await?, 6_000);
     site.until_queued(4).await?;
     fill(&site).await?;
+    // Only a write can void a request whose outcome is unknown.
+    proxy.hold(Direction::ToClient)?;
+    let lost = Request::new("lost".parse()?, ttl(6_000));
+    assert!(clock::within(millis(200), store.acquire(&lost)).await.is_err());
+    proxy.heal()?;
     held.release().await?;
     let next = soon("the next", third).await???;
     for waiter in [first, second] {

@@ -157,6 +157,10 @@ impl EtcdSession {
                     if own.lease != self.lease && self.holds(request.name(), &key).await? {
                         return Ok(None);
                     }
+                    // A transaction that fails rewrites nothing. So a lost one could make the entry again after its release.
+                    if self.versions.has_lost_request() {
+                        Box::pin(self.settled(Lane::Asking, &queue)).await?;
+                    }
                     let mut entry = Entry::new(own)?;
                     let position = self.position(&mut entry).await?;
                     return Ok(Some((entry, position)));
@@ -220,14 +224,21 @@ impl EtcdSession {
 
     async fn remove_all(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
         let queue = self.store.space.queue(name);
+        let (entries, outcome) = match self.settled(Lane::Asking, &queue).await {
+            // A lost request may still make an entry. Those that are there must not block the queue meanwhile.
+            Err(full) if full.is_database_full() => {
+                (self.store.link.ask(RangeRequest::all(&queue)).await?.kvs, Err(full))
+            }
+            entries => (entries?, Ok(())),
+        };
         let mut was_there = false;
-        for found in self.settled(Lane::Asking, &queue).await? {
+        for found in entries {
             if found.lease == self.lease && owner_of(&found.key) == Some(owner) {
                 let entry = Entry::new(found)?;
                 was_there |= self.remove(&entry).await?;
             }
         }
-        Ok(was_there)
+        outcome.map(|()| was_there)
     }
 
     /// Reads a queue at a point after which no lost request can change it.

@@ -54,6 +54,9 @@ struct State {
     weight: usize,
     /// After the answer that is lost, nothing can be asked any more.
     ends_with_it: bool,
+    delays_removal: bool,
+    /// The entry whose removal is delayed.
+    delayed: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,6 +145,17 @@ impl Script {
     pub(super) fn fail_from_one_answer_on(&self) {
         let mut state = self.state();
         (state.loses_answer, state.ends_with_it) = (true, true);
+    }
+
+    /// The next `leave` takes effect only at [`Self::deliver_removal`]. All calls after it fail.
+    pub(super) fn fail_from_a_delayed_removal_on(&self) {
+        self.state().delays_removal = true;
+    }
+
+    pub(super) fn deliver_removal(&self) {
+        let mut state = self.state();
+        let number = state.delayed.take().unwrap();
+        state.entries.remove(&number);
     }
 
     pub(super) fn weigh(&self, weight: usize) {
@@ -402,6 +416,10 @@ impl Session for ScriptedSession {
     async fn leave(&self, entry: &u64) -> Result<bool> {
         self.ask().await?;
         let mut state = self.script.state();
+        if std::mem::take(&mut state.delays_removal) {
+            (state.delayed, state.fails) = (Some(*entry), true);
+            return Err(Error::new(ErrorKind::Indeterminate, "told to delay"));
+        }
         let is_ours = state.entries.get(entry).is_some_and(|own| own.session == self.id);
         let removed = is_ours && state.entries.remove(entry).is_some();
         drop(state);

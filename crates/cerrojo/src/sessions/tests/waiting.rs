@@ -67,6 +67,21 @@ async fn a_waiter_that_asks_again_keeps_its_place_where_it_has_not_moved() {
     assert!(!second.is_finished());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_removal_that_comes_late_leaves_a_later_grant_of_its_owner_alone() {
+    let script = Script::default();
+    let mut held = granted(&shared(&script), "a", secs(300)).await;
+    let (locks, request) = (shared(&script), Request::new(name("a"), secs(5)));
+    script.fail_from_a_delayed_removal_on();
+    ask(&locks, &request.clone().with_wait(Duration::from_secs(1))).await.unwrap_err();
+    ask(&locks, &request).await.unwrap_err();
+    script.fail(false);
+    held.release().await.unwrap();
+    let _lease = ask(&locks, &request).await.unwrap().unwrap();
+    script.deliver_removal();
+    assert!(script.has("a"));
+}
+
 /// The store fails just after the first waiter has moved to the session with its own TTL.
 #[tokio::test(start_paused = true)]
 async fn a_waiter_that_asks_again_never_waits_behind_itself() {
