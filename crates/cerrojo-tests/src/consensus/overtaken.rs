@@ -110,6 +110,7 @@ pub async fn a_repeated_request_that_arrives_after_the_release_makes_no_entry<S:
     until("a connection", async || Ok(locks.holder(&name()).await.is_ok_and(|it| it.is_some())))
         .await?;
     detour.delay()?;
+    assert_eq!(kind(store.acquire(&request).await), Some(ErrorKind::Indeterminate));
     let granted = async || match store.acquire(&request).await {
         Ok(Acquired::Granted(mut lease)) => Ok(lease.release().await.map(|()| true)?),
         _ => Ok(false),

@@ -56,7 +56,7 @@ impl LastHeartbeat {
 pub(super) struct Removal<E> {
     pub(super) target: Target<E>,
     pub(super) due: Instant,
-    /// Whether an attempt had no certain answer, and may still arrive.
+    /// Whether an attempt has failed or was cancelled. It may still arrive.
     pub(super) was_sent: bool,
 }
 

@@ -144,7 +144,8 @@ impl<S: SessionStore> Client<S> {
             true => live.cancel_removals(OwnerKey::of(request)).await,
             false => Vec::new(),
         };
-        if cancelled.iter().any(|removal| removal.was_sent) {
+        let was_sent = cancelled.iter().any(|removal| removal.was_sent);
+        if was_sent {
             // A removal that still arrives would end a grant of the old entry. It cannot hit a new one.
             Box::pin(live.remove(all_of(request))).await?;
         }
@@ -152,7 +153,7 @@ impl<S: SessionStore> Client<S> {
         let (entered, heartbeat) =
             tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
         let Some((entry, position)) = entered? else {
-            if !cancelled.is_empty() {
+            if !was_sent && !cancelled.is_empty() {
                 // The earlier request may still arrive.
                 live.session.withdraw(request.name(), request.owner()).await?;
             }

@@ -272,7 +272,7 @@ async fn ask_plainly(link: &Link, txn: TxnRequest) -> Result<TxnResponse, EtcdEr
     }
 }
 
-/// Reads the key and then deletes it. The key cannot change in between, because the database is full.
+/// Reads the key and then deletes it. The key cannot change in between while the database stays full.
 async fn remove_plainly(link: &Link, removal: Removal) -> Result<TxnResponse, EtcdError> {
     let Removal { key, changed } = removal;
     let found = link.ask(RangeRequest::one(&key)).await?;

@@ -159,7 +159,8 @@ impl EtcdSession {
                     }
                     // A transaction that fails rewrites nothing. So a lost one could make the entry again after its release.
                     if self.versions.has_lost_request() {
-                        Box::pin(self.settled(Lane::Asking, &queue)).await?;
+                        Box::pin(self.settled(Lane::Asking, &queue, RangeRequest::one(&key)))
+                            .await?;
                     }
                     let mut entry = Entry::new(own)?;
                     let position = self.position(&mut entry).await?;
@@ -224,10 +225,11 @@ impl EtcdSession {
 
     async fn remove_all(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
         let queue = self.store.space.queue(name);
-        let (entries, outcome) = match self.settled(Lane::Asking, &queue).await {
+        let all = || RangeRequest::all(&queue);
+        let (entries, outcome) = match self.settled(Lane::Asking, &queue, all()).await {
             // A lost request may still make an entry. Those that are there must not block the queue meanwhile.
             Err(full) if full.is_database_full() => {
-                (self.store.link.ask(RangeRequest::all(&queue)).await?.kvs, Err(full))
+                (self.store.link.ask(all()).await?.kvs, Err(full))
             }
             entries => (entries?, Ok(())),
         };
@@ -241,9 +243,14 @@ impl EtcdSession {
         outcome.map(|()| was_there)
     }
 
-    /// Reads a queue at a point after which no lost request can change it.
-    async fn settled(&self, lane: Lane, queue: &Keys) -> Result<Vec<KeyValue>, EtcdError> {
-        let read = TxnRequest::read(RangeRequest::all(queue));
+    /// Reads from a queue at a point after which no lost request can change it.
+    async fn settled(
+        &self,
+        lane: Lane,
+        queue: &Keys,
+        read: RangeRequest,
+    ) -> Result<Vec<KeyValue>, EtcdError> {
+        let read = TxnRequest::read(read);
         loop {
             // Avoid a write: the database may be full.
             if !self.versions.has_lost_request() {
@@ -360,7 +367,7 @@ impl EtcdSession {
         let end = Instant::now() + self.ttl.get();
         while Instant::now() < end {
             let stays = async {
-                self.settled(Lane::Keeping, &queue).await?;
+                self.settled(Lane::Keeping, &queue, RangeRequest::all(&queue)).await?;
                 self.send_heartbeat().await
             };
             // Nothing comes into a lease that has ended.

@@ -434,7 +434,10 @@ impl Session for ScriptedSession {
         let before = state.entries.len();
         let is_own = |it: &Entry| (&it.name, it.owner, it.session) == (name, owner, self.id);
         state.entries.retain(|_, entry| !is_own(entry));
-        Ok(state.entries.len() < before)
+        let was_there = state.entries.len() < before;
+        drop(state);
+        self.script.tell();
+        Ok(was_there)
     }
 
     async fn adopt(&self, name: &LockName, owner: OwnerId) -> Result<Option<u64>> {
