@@ -1,7 +1,9 @@
 //! Locks that are renewed by their owner id while somebody keeps them.
 
 use cerrojo::{
-    ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, OwnerId, clock, spi::Backend,
+    Deadline, ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, OwnerId, clock,
+    conformance::{Call, Fault, Faulty},
+    spi::{Acquired, Backend, Lease, Request},
 };
 use cerrojo_testbed::{Direction, Proxy};
 
@@ -13,7 +15,7 @@ use crate::{
     checks::{check_error, goes_on, is_lost},
     kind,
     test::Outcome,
-    time::{millis, soon, ttl, until},
+    time::{LONG, millis, soon, ttl, until},
     waiter::{NAME, Waiter},
 };
 
@@ -69,6 +71,58 @@ pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S
     let (next, late) = waiter.entered_after(begun).await?;
     assert!(late >= promised, "free after {late:?}, not {promised:?}");
     Ok(next.release().await?)
+}
+
+/// The holder's renewal takes the entry back, but no answer counts. So it loses a lease that it was the last to change.
+// Proves: detached-lease
+pub async fn a_lost_guard_keeps_a_promise_that_its_own_renewal_has_hidden<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (store, faults) = Faulty::new(S::connect(&site.url("")).await?);
+    let (locks, others) = (Locker::new(store), site.locks().await?);
+    let guard = locks.acquire(NAME).ttl(ttl(LONGER_MS)).await?;
+    faults.keep(Call::Renew, Fault::LosesReply);
+    until("a renewal fails", async || Ok(guard.state() != LeaseState::Held)).await?;
+    let promised = others.renew(guard.name(), guard.owner(), ttl(LONGER_MS)).await?.valid_until();
+    is_lost(&guard).await?;
+    drop(guard);
+    let next = others.acquire(NAME).wait(LONG).await?;
+    assert!(Instant::now() >= promised, "entered {:?} too soon", promised.remaining());
+    Ok(next.release().await?)
+}
+
+/// Its program may end at once, and the session would then keep the lock for another TTL.
+pub async fn a_lost_guard_releases_a_lock_that_nobody_else_has_renewed<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (store, faults) = Faulty::new(S::connect(&site.url("")).await?);
+    let locks = Locker::new(store);
+    let guard = locks.acquire(NAME).ttl(ttl(KEPT_MS)).await?;
+    let owner = guard.owner();
+    faults.keep(Call::Renew, Fault::LosesReply);
+    is_lost(&guard).await?;
+    drop(guard);
+    locks.close(Deadline::after(LONG)).await?;
+    assert!(faults.calls().contains(&(Call::Release, owner)));
+    assert!(site.queue(NAME)?.is_empty());
+    Ok(())
+}
+
+/// A keeper also finds a move that it does not know in its own session, if the answer to its own move was lost.
+// Proves: detached-lease
+pub async fn a_lease_that_was_renewed_within_its_session_is_not_abandoned<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let store = S::connect(&site.url("")).await?;
+    let request = Request::new(NAME.parse()?, ttl(ENDLESS_MS));
+    let Acquired::Granted(mut first) = store.acquire(&request).await? else {
+        return Err("a free lock was refused".into());
+    };
+    let mut second = store.resume(request.name(), request.owner(), request.ttl()).await?;
+    first.renew().await?;
+    second.renew().await?;
+    assert_eq!(kind(first.abandon().await), Some(ErrorKind::Lost));
+    Ok(second.release().await?)
 }
 
 /// A lock server finds a lease in this way when a request is repeated. A second move could undo another server's move.

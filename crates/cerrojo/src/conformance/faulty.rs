@@ -419,6 +419,10 @@ impl<L: Lease> Lease for FaultyLease<L> {
         self.inner.ends_by_itself()
     }
 
+    fn is_promised(&self) -> bool {
+        self.inner.is_promised()
+    }
+
     async fn renew(&mut self) -> Result<()> {
         let fault = self.faults.called(Call::Renew, self.owner);
         self.faults.pass(fault, self.inner.renew(), drop).await

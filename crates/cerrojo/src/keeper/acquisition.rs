@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    calls::{attempt_limit, is_known, no_answer, pauses, wait_for_retry},
+    calls::{attempt_limit, is_known, no_answer, wait_for_retry},
     hold::{Hold, Origin, start_hold},
     inline_task::InlineTask,
     queue::QueueSlot,
@@ -141,6 +141,7 @@ pub(super) async fn obtain(
                 return Err(error);
             }
         };
+        cleanup.granted_to(lease.owner());
         if is_fresh(shared, &lease) || Box::pin(freshen(shared, &mut lease)).await {
             cleanup.disarm();
             return Ok(lease);
@@ -276,7 +277,7 @@ async fn give_back_later(
     let ttl = request.ttl();
     let (end, mut backoff) = (Instant::now() + ttl.get(), Backoff::default());
     loop {
-        let is_last = !wait_for_retry(&mut backoff, pauses(ttl), end).await;
+        let is_last = !wait_for_retry(&mut backoff, ttl, end).await;
         if give_back(&shared, &request).await || is_last {
             break;
         }

@@ -12,6 +12,9 @@ use crate::{
 /// The longest pause before a retry, so that a long lease is not left alone for hours.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
+/// The first pause before a release or detach is retried. It is short, because a program often ends soon after that call.
+const RELEASE_PAUSE: Duration = Duration::from_millis(50);
+
 /// The outcome of a renewal.
 #[derive(Debug)]
 pub(super) enum Renewal {
@@ -92,14 +95,16 @@ pub(super) fn is_known(result: &Result<()>) -> bool {
     result.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Lost)
 }
 
-/// The pauses between failed renewals or releases of one lease. They double from TTL/30 to TTL/6, and the retries end with the
-/// lease's validity.
+/// The pauses between failed renewals of one lease. They double from TTL/30 to TTL/6, and the retries end with the lease's
+/// validity.
 pub(super) fn pauses(ttl: Ttl) -> Pauses {
     Pauses { first: ttl.get() / 30, max: (ttl.get() / 6).min(PAUSE_MAX) }
 }
 
-/// Sleeps until a release or detach may be retried. False: `end` has come.
-pub(super) async fn wait_for_retry(backoff: &mut Backoff, pauses: Pauses, end: Instant) -> bool {
+/// Sleeps until a release or detach may be retried. The [`pauses`] begin at [`RELEASE_PAUSE`] or less. False: `end` has come.
+pub(super) async fn wait_for_retry(backoff: &mut Backoff, ttl: Ttl, end: Instant) -> bool {
+    let mut pauses = pauses(ttl);
+    pauses.first = pauses.first.min(RELEASE_PAUSE);
     clock::sleep(backoff.next(pauses).min(end.remaining())).await;
     Instant::now() < end
 }

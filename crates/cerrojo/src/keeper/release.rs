@@ -7,25 +7,22 @@
 //! | a task of its own | the caller's attempt is slow or dropped, or its outcome is unknown | `InlineTask`, [`retry`] |
 //! | the shutdown thread | the runtime has ended first | [`Cleanup`] |
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
 use super::{
-    calls::{Cause, is_known, lost_error, pauses, wait_for_retry},
+    calls::{Cause, is_known, lost_error, wait_for_retry},
     record::{EndRequest, Kept, LeaseRecord, Others},
     schedule::Work,
     shared::{Releasing, Shared},
     shutdown::{Candidate, Leftover, Step},
 };
 use crate::{
-    Error, ErrorKind, LockName, Result, clock,
+    Error, ErrorKind, LockName, OwnerId, Result, clock,
     runtime::{backoff::Backoff, process::spawn_confined, scheduling::evict_lifo_slot},
     spi::{CALL_LIMIT, Request, not_held},
 };
-
-/// The first pause before a detach is retried. It is short, because a program often ends soon after a detach.
-const DETACH_PAUSE: Duration = Duration::from_millis(50);
 
 /// Ends the hold in the task that awaits the guard's release.
 pub(super) fn end_in_caller(
@@ -134,20 +131,23 @@ pub(super) async fn release_lost(record: &LeaseRecord, kept: &mut Kept, cause: C
 /// Releases a lost lease, once, unless it ends by itself or another process may rely on it. This process may also have been paused
 /// while another one renewed for the same owner, so the store checks that the lease is unchanged.
 pub(super) async fn abandon(record: &LeaseRecord, kept: &mut Kept, cause: Cause) {
-    let ends_by_itself = cause == Cause::ValidityEnded && kept.lease.ends_by_itself();
-    if !ends_by_itself && !may_be_relied_on(record, cause) {
+    let is_left_alone = match cause {
+        // The store that granted the lease has not ended it.
+        Cause::ValidityEnded | Cause::AnotherStore => {
+            kept.lease.ends_by_itself() || kept.lease.is_promised()
+        }
+        Cause::Refused | Cause::SessionEnded => may_be_relied_on(record, cause),
+    };
+    if !is_left_alone {
         let abandoned = clock::within(CALL_LIMIT, kept.lease.abandon()).await;
         tell!(debug, lock = record.name().as_str(), ?abandoned, "clean-up of a lost lease");
     }
 }
 
-/// Retries the release or detach with [`pauses`], until its outcome is known or the validity has ended.
+/// Retries the release or detach, until its outcome is known or the validity has ended. [`wait_for_retry`] has the pauses.
 async fn retry(record: Arc<LeaseRecord>, mut kept: Kept, mut cleanup: Cleanup) {
-    let (mut backoff, mut pauses) = (Backoff::default(), pauses(kept.lease.ttl()));
-    if record.published.is_detached() {
-        pauses.first = pauses.first.min(DETACH_PAUSE);
-    }
-    while wait_for_retry(&mut backoff, pauses, record.shared.validity(&kept.lease).until).await
+    let (mut backoff, ttl) = (Backoff::default(), kept.lease.ttl());
+    while wait_for_retry(&mut backoff, ttl, record.shared.validity(&kept.lease).until).await
         && !is_known(&attempt(&record, &mut kept).await)
     {}
     cleanup.disarm();
@@ -186,6 +186,13 @@ impl Cleanup {
     /// For work on a held lease.
     pub(super) fn of(record: &Arc<LeaseRecord>) -> Self {
         Self(Some(Subject::Granted(Arc::clone(record))))
+    }
+
+    /// The request was granted to this owner. After several attempts, that may not be the request's own.
+    pub(super) fn granted_to(&mut self, owner: OwnerId) {
+        if let Some(Subject::Requested(_, leftover, _)) = &mut self.0 {
+            leftover.owner = owner;
+        }
     }
 
     /// The work has ended, and nothing is left to do.

@@ -483,7 +483,8 @@ impl<B: Backend> Locker<B> {
         SyncFuture::new(answer).await
     }
 
-    /// Takes no more acquisitions, ends the waiting ones, and waits until everything that was held is released.
+    /// Takes no more acquisitions, ends the waiting ones, and waits until everything that was held is released. A lost lease may
+    /// stay in the store until its TTL ends.
     ///
     /// # Errors
     ///

@@ -258,6 +258,10 @@ impl<L: Lease> Lease for RecordedLease<L> {
         self.lease.ends_by_itself()
     }
 
+    fn is_promised(&self) -> bool {
+        self.lease.is_promised()
+    }
+
     fn version(&self) -> Option<u64> {
         self.lease.version()
     }

@@ -63,7 +63,7 @@ impl<S: Session> Attached<S> {
     }
 
     /// Whether another user of the owner id still relies on a longer TTL.
-    fn is_promised(&self, length: Length) -> bool {
+    fn has_longer_promise(&self, length: Length) -> bool {
         self.live.session.ttl() > length.ttl && Instant::now() < self.promised
     }
 
@@ -151,7 +151,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
             .live
             .session
             .version(&attached.entry)
-            .filter(|_| !attached.is_promised(self.length))
+            .filter(|_| !attached.has_longer_promise(self.length))
     }
 
     fn certain_for(&self) -> Duration {
@@ -160,6 +160,10 @@ impl<S: SessionStore> Lease for SessionLease<S> {
 
     fn ends_by_itself(&self) -> bool {
         self.is_alone
+    }
+
+    fn is_promised(&self) -> bool {
+        self.attached.as_ref().is_some_and(|attached| Instant::now() < attached.promised)
     }
 
     /// Checks that the session lives, and that the entry still holds in it.
@@ -219,7 +223,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
             return lost_unless(other.is_none(), &self.name);
         }
         let Some(attached) = &self.attached else { return Err(not_held(&self.name)) };
-        if attached.is_promised(self.length) {
+        if attached.has_longer_promise(self.length) {
             return self.detach().await;
         }
         let was_there = attached.live.session.leave(&attached.entry).await?;

@@ -159,7 +159,8 @@ pub enum Position {
     First,
     /// Behind entries that leave too little.
     Behind,
-    /// The entry was removed, belongs to another session, or its lock was [broken](crate::Break).
+    /// The entry was removed, belongs to another session, or its lock was [broken](crate::Break). A holder's entry has also gone if
+    /// a move that it does not know has taken it into the same session.
     Gone,
 }
 

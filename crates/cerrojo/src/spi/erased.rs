@@ -114,6 +114,7 @@ pub(crate) trait DynLease: Debug + Send + 'static {
     fn suspended(&self) -> Option<Duration>;
     fn certain_for(&self) -> Duration;
     fn ends_by_itself(&self) -> bool;
+    fn is_promised(&self) -> bool;
     fn renew(&mut self) -> BoxFuture<'_, Result<()>>;
     fn release(&mut self) -> BoxFuture<'_, Result<()>>;
     fn abandon(&mut self) -> BoxFuture<'_, Result<()>>;
@@ -311,6 +312,10 @@ impl<L: Lease> DynLease for L {
 
     fn ends_by_itself(&self) -> bool {
         Lease::ends_by_itself(self)
+    }
+
+    fn is_promised(&self) -> bool {
+        Lease::is_promised(self)
     }
 
     fn renew(&mut self) -> BoxFuture<'_, Result<()>> {
@@ -541,6 +546,10 @@ impl<T: Token> Lease for ErasedLease<T> {
 
     fn ends_by_itself(&self) -> bool {
         self.0.ends_by_itself()
+    }
+
+    fn is_promised(&self) -> bool {
+        self.0.is_promised()
     }
 
     async fn renew(&mut self) -> Result<()> {

@@ -49,6 +49,13 @@ pub trait Lease: Debug + Send + 'static {
         false
     }
 
+    /// Whether a resume or renewal has taken the lease from another user of the owner id, whose validity may still run. If so, the
+    /// keeper drops a lost lease without [abandoning](Lease::abandon) it, and the backend must end it when that validity and its own TTL are over.
+    /// Default: false, which is right for a lease that [ends by itself](Lease::ends_by_itself).
+    fn is_promised(&self) -> bool {
+        false
+    }
+
     /// For a lease whose TTL pauses while the machine is suspended: the value of [`clock::suspended`](crate::clock::suspended) at
     /// [`counted_from`](Lease::counted_from). Default: `None`, the TTL runs on.
     fn suspended(&self) -> Option<Duration> {

@@ -3,9 +3,10 @@
 use std::thread;
 
 use cerrojo::{
-    ApproximateGuard, ErrorKind, Instant, Locker, Once, OwnerId, Share,
+    ApproximateGuard, ErrorKind, Instant, Locker, Once, OwnerId, OwnerOrigin, Share,
     backend::redlock::{Redlock, RedlockLease, Status},
     clock,
+    conformance::{Call, Fault, Faulty},
     spi::{Acquired, Backend, Lease, Request},
 };
 use cerrojo_testbed::Direction;
@@ -39,6 +40,11 @@ pub(crate) fn tests() -> Vec<Trial> {
         ),
         test("the_votes_of_a_later_round_are_released_after_its_runtime_has_ended", runtime_ends),
         test("a_later_round_that_its_runtime_did_not_finish_is_released", runtime_ends_in_a_round),
+        // Proves: clean-up
+        test(
+            "a_late_grant_of_a_later_round_is_released_with_its_runtime",
+            runtime_ends_in_a_renewal,
+        ),
         test("the_lost_votes_of_a_request_are_no_holder_that_refuses_it", refused_by_itself),
         test("a_removed_waiter_releases_its_lost_votes", removed_waiter),
         test("another_holder_refuses_a_request_whose_lost_votes_are_gone", refused_by_another),
@@ -212,6 +218,26 @@ async fn runtime_ends_in_a_round() -> Outcome {
     let (store, request) = after_the_runtime_of(&fleet, begin_later_round).await?;
     give_back(&store, &request).await;
     assert!(fleet.keys("a") <= 1, "the votes are still on a majority");
+    Ok(())
+}
+
+/// The grant has less than half of its TTL left, so it is renewed before anybody gets it.
+async fn runtime_ends_in_a_renewal() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let get_late_grant = async || {
+        let (store, first) = past_the_first_round(&fleet).await?;
+        let request = Request::new("a".parse()?, ttl(12_000)).with_owner(first.owner());
+        let (store, faults) = Faulty::new(store);
+        faults.keep(Call::Acquire, Fault::DelaysReply(millis(6_100)));
+        faults.keep(Call::Renew, Fault::HangsAfter);
+        tokio::spawn(
+            async move { Locker::new(store).acquire_for(request, OwnerOrigin::New).await },
+        );
+        eventually("it is renewed", || Ok(faults.count(Call::Renew) > 0)).await
+    };
+    let run = || runtime().block_on(get_late_grant()).unwrap();
+    thread::scope(|scope| scope.spawn(run).join()).unwrap();
+    assert!(fleet.keys("a") <= 1, "the grant is still on a majority");
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use futures_util::future::{select_all, try_join_all};
 use super::{
     batch::Lane,
     client::EtcdClient,
-    entry::{Entry, is_broken},
+    entry::{Entry, is_broken, moves},
     error::EtcdError,
     session::{EtcdSession, PAUSE},
     watches::{Broken, Subject, Urgency, Watch},
@@ -48,7 +48,14 @@ impl EtcdSession {
                 == (&*entry.key, entry.created(), self.lease)
         };
         let Some(own) = found.next().filter(is_ours) else { return Ok(Position::Gone) };
+        // A lock that has moved into this session once more may be promised to another user of the owner id. Its keeper has to
+        // follow it, as after any move.
+        let has_held_here = entry.outlook.holds() && entry.lease == self.lease;
+        if has_held_here && *own.value != *entry.note && moves(&own.value) != moves(&entry.note) {
+            return Ok(Position::Gone);
+        }
         let position = entry.behind(found);
+        entry.lease = own.lease;
         entry.saw(own.mod_revision, &own.value);
         Ok(if is_broken(&entry.note) { Position::Gone } else { position })
     }

@@ -146,6 +146,13 @@ async fn what_cannot_be_given_back_is_asked_for_until_it_is() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn giving_back_is_retried_soon() {
+    let script = after_a_lost_grant([Fails(ErrorKind::Unavailable), Works]).await;
+    let tries = script.times_of(Call::GiveBack);
+    assert!(tries[1].since(tries[0]) <= millis(50) + TIMER);
+}
+
+#[tokio::test(start_paused = true)]
 async fn giving_back_ends_with_the_ttl() {
     let start = Instant::now();
     let script = after_a_lost_grant([Fails(ErrorKind::Unavailable)]).await;

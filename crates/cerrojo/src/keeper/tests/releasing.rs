@@ -6,7 +6,7 @@ use super::script::{
     Call, Fails, Hangs, Script, TIMER, VALIDITY, Works, WorksAfter, millis, name, secs,
 };
 use crate::{
-    ErrorKind, LeaseState,
+    ErrorKind, LeaseState, Ttl,
     clock::{self, Instant},
     keeper::queue::Queue,
     spi::{CALL_LIMIT, Wait},
@@ -94,6 +94,17 @@ async fn release_is_asked_again_while_unknown() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_release_is_retried_soon_however_long_the_ttl() {
+    let (mut script, away) = (Script::new(), Fails(ErrorKind::Unavailable));
+    script.ttl = Ttl::MAX;
+    script.plan(Call::Release, [away, away, away, Works]);
+    let (guard, keeper) = script.hold().await;
+    drop(guard);
+    clock::within(millis(400), keeper).await.unwrap().unwrap();
+    assert_eq!(script.count(Call::Release), 4);
+}
+
+#[tokio::test(start_paused = true)]
 async fn release_is_not_asked_again_after_the_ttl() {
     let script = Script::new();
     script.plan(Call::Release, [Fails(ErrorKind::Unavailable)]);
@@ -104,7 +115,7 @@ async fn release_is_not_asked_again_after_the_ttl() {
     let took = Instant::now().since(granted);
     assert!(took >= VALIDITY && took <= VALIDITY + secs(5) + TIMER, "{took:?}");
     let tries = script.count(Call::Release);
-    assert!((7..=17).contains(&tries), "{tries} tries");
+    assert!((12..=19).contains(&tries), "{tries} tries");
 }
 
 #[tokio::test(start_paused = true)]
@@ -173,6 +184,20 @@ async fn release_after_the_validity_says_lost_and_is_sent_once() {
     keeper.await.unwrap();
     assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::Lost);
     assert_eq!(script.count(Call::Release), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_lease_that_is_promised_to_another_process_is_not_released() {
+    for renewal in [Hangs, Fails(ErrorKind::Corrupt)] {
+        let mut script = Script::new();
+        script.is_promised = true;
+        script.plan(Call::Renew, [renewal]);
+        let (guard, keeper) = script.hold().await;
+        guard.lost().await;
+        drop(guard);
+        keeper.await.unwrap();
+        assert_eq!(script.count(Call::Release), 0, "{renewal:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

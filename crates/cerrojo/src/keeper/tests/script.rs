@@ -58,6 +58,7 @@ pub(super) struct Script {
     pub(super) ttl: Ttl,
     /// The TTL until the first renewal, where that is another one.
     pub(super) provisional: Option<Ttl>,
+    pub(super) is_promised: bool,
     pub(super) session: CancellationToken,
 }
 
@@ -68,6 +69,7 @@ impl Script {
             lines: Arc::default(),
             ttl: Ttl::default(),
             provisional: None,
+            is_promised: false,
             session: CancellationToken::new(),
         }
     }
@@ -267,6 +269,10 @@ impl Lease for ScriptedLease {
 
     fn is_provisional(&self) -> bool {
         self.provisional.is_some()
+    }
+
+    fn is_promised(&self) -> bool {
+        self.script.is_promised
     }
 
     async fn renew(&mut self) -> Result<()> {
