@@ -328,7 +328,7 @@ async fn keep_alive_during<S: Session, T>(
 }
 
 /// Before the owner's entry moves into this session: cancels the removals of its earlier requests, which would take it. An entry that
-/// one of them may have made here is removed now. The caller needs a guard.
+/// one of them may have made here is removed now, and so is one that a removal under way may still hit. The caller needs a guard.
 pub(super) async fn make_way<S: Session>(
     live: &LiveSession<S>,
     request: &Request,
@@ -339,8 +339,9 @@ pub(super) async fn make_way<S: Session>(
     }
     let cancelled = live.cancel_removals(OwnerKey::of(request)).await;
     let may_have_another = cancelled.iter().any(|it| matches!(it.target, Target::AllOf(..)));
-    if may_have_another && live.session.look(entry).await? == Position::Gone {
-        live.session.withdraw(request.name(), request.owner()).await?;
+    let was_sent = cancelled.iter().any(|it| it.was_sent);
+    if was_sent || may_have_another && live.session.look(entry).await? == Position::Gone {
+        live.remove(all_of(request)).await?;
     }
     Ok(())
 }

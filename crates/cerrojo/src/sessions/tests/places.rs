@@ -61,6 +61,24 @@ async fn the_removal_after_an_earlier_attempt_leaves_a_later_grant_alone() {
     }
 }
 
+/// The request between cancels the scheduled retry of that removal, and then fails to take the place.
+#[tokio::test(start_paused = true)]
+async fn a_removal_that_comes_late_is_remembered_by_a_request_that_fails() {
+    let script = Script::default();
+    let mut held = granted(&shared(&script), "a", secs(300)).await;
+    let (locks, request) = (shared(&script), Request::new(name("a"), secs(5)));
+    script.fail_from_a_delayed_removal_on();
+    ask(&locks, &request.clone().with_wait(Duration::from_secs(1))).await.unwrap_err();
+    pass(MOMENT / 2).await;
+    script.fail(false);
+    script.refuse_moves();
+    waits(&locks, &request).await.unwrap().unwrap_err();
+    held.release().await.unwrap();
+    let _lease = ask(&locks, &request).await.unwrap().unwrap();
+    script.deliver_removal();
+    assert!(script.has("a"));
+}
+
 /// The holder of `a`, and an owner's request with two entries: a place from `elsewhere`, and one whose answer `here` has lost.
 async fn with_two_entries(
     script: &Script,
