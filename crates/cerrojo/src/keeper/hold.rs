@@ -142,7 +142,8 @@ pub(super) fn start_hold(
         published.mark_detached();
         published.mark_given_out();
     }
-    let record = Arc::new(LeaseRecord::new(shared, Arc::clone(&published), ttl, runtime, process));
+    let record = LeaseRecord::new(shared, Arc::clone(&published), ttl, (runtime, process), others);
+    let record = Arc::new(record);
     tell!(debug, lock = published.name.as_str(), token = record.token_of(&lease), "acquired");
     let signal = LostSignal::new(published);
     let slot = slot.filter(|_| lease.share().is_exclusive()).and_then(|slot| slot.held_by(&signal));

@@ -44,6 +44,8 @@ pub(super) struct LeaseRecord {
     pub(super) runtime: runtime::Id,
     /// A forked child makes no call for the lease.
     pub(super) process: Process,
+    /// The state of [`Kept::others`] at the start. It outlives the lease, which goes with its runtime.
+    pub(super) others: Others,
     location: Mutex<Location>,
     /// `None` once the lease is lost, or the shutdown thread has it.
     candidate: Mutex<Option<Candidate>>,
@@ -138,12 +140,13 @@ impl LeaseRecord {
         shared: &Arc<Shared>,
         published: Arc<Published>,
         ttl: Ttl,
-        runtime: runtime::Id,
-        process: Process,
+        (runtime, process): (runtime::Id, Process),
+        others: Others,
     ) -> Self {
         let location = Mutex::new(Location::InUse { message: None, waker: None });
         let candidate = Mutex::new(Some(shared.rescue.candidate()));
-        Self { shared: Arc::clone(shared), published, ttl, runtime, process, location, candidate }
+        let shared = Arc::clone(shared);
+        Self { shared, published, ttl, runtime, process, others, location, candidate }
     }
 
     pub(super) fn name(&self) -> &LockName {

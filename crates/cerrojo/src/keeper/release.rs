@@ -217,7 +217,9 @@ impl Drop for Cleanup {
                 // Signals outlive the guard, and must not say "held" while another owner gets the lock.
                 if is_ours && record.publish_release().0 {
                     let (name, owner) = (record.name().clone(), record.published.owner);
-                    let step = match record.published.is_detached() {
+                    // A release by the owner id cannot tell whether another process has renewed.
+                    let stays = record.published.is_detached() || record.others != Others::Ignored;
+                    let step = match stays {
                         true => Step::Detach(record.ttl),
                         false => Step::Release,
                     };

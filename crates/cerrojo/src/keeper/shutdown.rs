@@ -52,7 +52,8 @@ pub(super) enum Step {
     /// For a pending acquisition.
     GiveBack,
     Release,
-    /// For a lease that must outlive this process: its guard was detached, or it was resumed for a caller that got no guard.
+    /// For a lease that must outlive this process: its guard was detached, it was resumed for a caller that got no guard, or another
+    /// process may have taken it over.
     Detach(Ttl),
 }
 

@@ -9,7 +9,7 @@ use super::{
     script::name,
 };
 use crate::{
-    Deadline, LeaseState, Locker, Options, Ttl,
+    Deadline, LeaseState, Locker, Options, OwnerOrigin, Ttl,
     backend::memory::Memory,
     clock::{self, Instant},
     runtime::process::Process,
@@ -84,6 +84,28 @@ fn a_signal_does_not_say_held_of_a_lease_that_the_end_has_released() {
             drop((runtime, guard));
         }
         assert_eq!((held(&store), signal.state()), (0, LeaseState::Released));
+    }
+}
+
+// Proves: detached-lease
+#[test]
+fn the_end_leaves_a_lease_that_another_process_has_taken_over() {
+    for is_guard_first in [true, false] {
+        let (store, runtime) = (Memory::new(), new_runtime());
+        let [locks, others] = [(); 2].map(|()| Locker::new(store.clone()));
+        let guard = runtime.block_on(async {
+            let request = Request::new(name(), Ttl::default());
+            let lease = locks.acquire_for(request, OwnerOrigin::New).await.unwrap();
+            let guard = lease.keep_until_taken_over();
+            others.renew(guard.name(), guard.owner(), Ttl::default()).await.unwrap();
+            guard
+        });
+        if is_guard_first {
+            drop((guard, runtime));
+        } else {
+            drop((runtime, guard));
+        }
+        assert_eq!(held(&store), 1);
     }
 }
 
