@@ -135,7 +135,8 @@ impl Delegated {
     /// `detach` then leave the lease in the store, and report [`ErrorKind::Lost`].
     ///
     /// Each renewal costs a read more. That read misses a renewal that comes between it and the keeper's own. After a failed
-    /// read or renewal, the lease counts as renewed by another process. So it does if the runtime ends before the release.
+    /// read or renewal, the lease counts as renewed by another process. If the runtime ends before the release, the lease is
+    /// renewed once more, and ends with its TTL.
     ///
     /// # Panics
     ///
