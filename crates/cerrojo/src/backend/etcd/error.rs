@@ -42,7 +42,8 @@ pub(super) enum EtcdError {
     /// An error from a member.
     #[error("{}", .0.message())]
     Refused(Status),
-    #[error("the connection broke: {}", with_causes(.0))]
+    /// The text of the status itself is a debug dump of its causes.
+    #[error("the connection broke: {}", with_causes(.0.source().unwrap_or(.0)))]
     Broken(#[source] Status),
     #[error("the cluster's leader keeps changing")]
     Leaders,
@@ -324,6 +325,7 @@ mod tests {
             (broken.kind(), broken.needs_another_member()),
             (ErrorKind::Indeterminate, false)
         );
+        assert_eq!(broken.to_string(), "the connection broke: cut");
     }
 
     #[test]
