@@ -2,6 +2,7 @@
 
 mod answers;
 mod clocks;
+mod connections;
 mod costs;
 mod credentials;
 mod faults;
@@ -22,6 +23,7 @@ fn main() -> ExitCode {
             faults::tests,
             fence::tests,
             setting_up::tests,
+            connections::tests,
             costs::tests,
             credentials::tests,
             answers::tests,

@@ -14,13 +14,17 @@ use std::{
 
 use http_body_util::{BodyExt, Limited};
 use hyper::{
-    HeaderMap, Response, Uri,
+    HeaderMap, Response, StatusCode, Uri,
     body::{Bytes, Incoming},
-    header::DATE,
+    header::{DATE, SERVER},
+    http::response::Parts,
 };
 use hyper_util::{
     client::{
-        legacy::{Client, connect::proxy::Tunnel},
+        legacy::{
+            Client,
+            connect::{capture_connection, proxy::Tunnel},
+        },
         proxy::matcher::Matcher,
     },
     rt::TokioTimer,
@@ -116,11 +120,17 @@ impl Transport {
     }
 
     /// Asks the bucket. An answer is a success, or says that an object is missing or a condition not met.
-    pub(super) async fn send(&self, request: HttpRequest) -> Answer<HttpResponse> {
+    pub(super) async fn send(&self, mut request: HttpRequest) -> Answer<HttpResponse> {
         let (server, is_list) = (server_of(request.uri()), is_list(request.uri()));
         let (method, refreshes) = (request.method().clone(), self.rotation().lock().refreshes());
+        let connection = capture_connection(&mut request);
         let answer = self.client(request.uri(), &server)?.request(request).await;
         let (mut head, body) = answer.map_err(|error| unanswered(&error, &server))?.into_parts();
+        if closes_without_notice(&head)
+            && let Some(connection) = &*connection.connection_metadata()
+        {
+            connection.poison();
+        }
         let body = if !head.status.is_success() {
             let refusal = Refusal::read(head.status, &head.headers, &error_in(body).await);
             self.judge(&refusal, refreshes)?;
@@ -215,6 +225,13 @@ fn server_of(uri: &Uri) -> String {
     let scheme = uri.scheme_str().unwrap_or_default();
     let port = uri.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });
     format!("{scheme}://{}:{port}", uri.host().unwrap_or_default().to_ascii_lowercase())
+}
+
+/// MinIO closes the connection of a refused write (<https://github.com/minio/minio/issues/21633>). Another write on it would have an
+/// unknown outcome.
+fn closes_without_notice(answer: &Parts) -> bool {
+    answer.status == StatusCode::PRECONDITION_FAILED
+        && answer.headers.get(SERVER).is_some_and(|name| name.as_bytes().starts_with(b"MinIO"))
 }
 
 fn unanswered(error: &hyper_util::client::legacy::Error, server: &str) -> RequestError {
