@@ -228,7 +228,7 @@ fn server_of(uri: &Uri) -> String {
 }
 
 /// MinIO closes the connection of a refused write (<https://github.com/minio/minio/issues/21633>). Another write on it would have an
-/// unknown outcome.
+/// unknown outcome. That stays possible for a moment: hyper returns a connection to its pool before it returns the answer.
 fn closes_without_notice(answer: &Parts) -> bool {
     answer.status == StatusCode::PRECONDITION_FAILED
         && answer.headers.get(SERVER).is_some_and(|name| name.as_bytes().starts_with(b"MinIO"))

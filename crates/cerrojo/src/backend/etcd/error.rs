@@ -42,9 +42,9 @@ pub(super) enum EtcdError {
     /// An error from a member.
     #[error("{}", .0.message())]
     Refused(Status),
-    /// The text of the status itself is a debug dump of its causes.
+    /// The text of the status itself is a debug dump of its causes, so it is neither shown nor a source.
     #[error("the connection broke: {}", with_causes(.0.source().unwrap_or(.0)))]
-    Broken(#[source] Status),
+    Broken(Status),
     #[error("the cluster's leader keeps changing")]
     Leaders,
     #[error(
@@ -326,6 +326,7 @@ mod tests {
             (ErrorKind::Indeterminate, false)
         );
         assert_eq!(broken.to_string(), "the connection broke: cut");
+        assert!(broken.at("h:1").source().is_none());
     }
 
     #[test]
