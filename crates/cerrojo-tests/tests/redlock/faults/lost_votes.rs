@@ -229,7 +229,8 @@ async fn runtime_ends_in_a_renewal() -> Outcome {
         let request = Request::new("a".parse()?, ttl(12_000)).with_owner(first.owner());
         let (store, faults) = Faulty::new(store);
         faults.keep(Call::Acquire, Fault::DelaysReply(millis(6_100)));
-        faults.keep(Call::Renew, Fault::HangsAfter);
+        // A real renewal would fail as the runtime ends. The call could then return an error before it is dropped.
+        faults.keep(Call::Renew, Fault::Hangs);
         tokio::spawn(
             async move { Locker::new(store).acquire_for(request, OwnerOrigin::New).await },
         );
