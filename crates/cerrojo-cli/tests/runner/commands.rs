@@ -26,6 +26,9 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
     // Proves: runner
     ("a_background_process_is_ended_when_its_runner_is_killed", background_of_a_killed_runner),
     ("an_orphan_in_the_group_of_a_wrapper_is_ended", orphan_of_a_wrapper),
+    ("a_process_that_keeps_replacing_itself_gets_its_grace_period", replaces_itself),
+    #[cfg(cerrojo_posix)]
+    ("the_group_of_a_wrapper_is_killed_as_a_whole", group_of_a_wrapper),
     ("a_killed_runner_frees_long_before_its_ttl", killed_runner_frees),
     ("what_outlives_runner_and_guardian_in_the_group_keeps_the_lock", group_keeps_the_lock),
 ];
@@ -122,6 +125,28 @@ fn orphan_of_a_wrapper() {
     let wrapped = ["sh", "-c", "timeout 50 sh -c \"$0\"; true", script];
     world.run(&[&["run", "x", "--grace", "1s", "--"], wrapped.as_slice()].concat()).assert_code(0);
     world.run_script(&["x", "-n"], "flock -n left true").assert_code(0);
+}
+
+/// Each of its 500 processes is gone before a look at all processes is over.
+fn replaces_itself() {
+    let world = world();
+    let script = "trap '' TERM; left=500
+        hop() { if [ $((left -= 1)) = 0 ]; then touch done; else hop & fi; }; hop";
+    world.run_script(&["x", "--ttl", "10m", "--grace", "1m"], script).assert_code(0);
+    assert!(world.path("done").exists());
+}
+
+/// The second process keeps replacing itself, so only a signal to its group reaches it. It tells if it outlives the first.
+#[cfg(cerrojo_posix)]
+fn group_of_a_wrapper() {
+    let world = world();
+    let hop = "[ -e /proc/$1/fd/1 ] && left=$2 || left=$(($2 - 1))
+        if [ $left = 0 ]; then touch outlived; elif [ -e stay ]; then sh hop $1 $left & fi";
+    std::fs::write(world.path("hop"), hop).unwrap();
+    let script = format!("sleep 3; trap '' TERM; ({FOREVER}) & sh hop $! 2");
+    let wrapped = ["sh", "-c", "timeout 50 sh -c \"$0\"; true", &script];
+    world.run(&[&["run", "x", "--grace", "1s", "--"], wrapped.as_slice()].concat()).assert_code(0);
+    assert!(!world.path("outlived").exists());
 }
 
 fn background_of_a_killed_runner() {

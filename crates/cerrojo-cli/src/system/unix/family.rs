@@ -124,8 +124,8 @@ impl Family {
     }
 
     pub(crate) fn kill(&mut self) {
-        self.signal_all(Signal::KILL);
         self.descendants.kill_groups(self.leader);
+        self.signal_all(Signal::KILL);
     }
 
     /// Signals the command's group, and the descendants that have left the group.

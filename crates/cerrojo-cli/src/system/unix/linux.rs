@@ -107,8 +107,8 @@ impl Descendants {
         has_children
     }
 
-    /// In the guardian: kills the groups that descendants have made, as far as they are known. Call this just after a look.
-    pub(super) fn kill_groups(&self, _leader: Pid) {}
+    /// In the guardian: kills the groups that descendants have made, as far as they are known.
+    pub(super) fn kill_groups(&mut self, _leader: Pid) {}
 
     /// In the runner: kills what a killed guardian has left. True: some may still be there.
     ///

@@ -137,14 +137,14 @@ impl Descendants {
         are_left
     }
 
-    pub(super) fn kill_groups(&self, leader: Pid) {
+    pub(super) fn kill_groups(&mut self, leader: Pid) {
+        self.note(leader);
         self.signal_groups(leader, Signal::KILL);
     }
 
     pub(super) fn kill_orphans(&mut self, leader: Pid, _guardian_start: u64) -> bool {
-        let found = self.find(leader);
         self.kill_groups(leader);
-        found.iter().for_each(|process| process.signal(Signal::KILL));
+        self.known.iter().for_each(|process| process.signal(Signal::KILL));
         self.are_left(leader, false)
     }
 
