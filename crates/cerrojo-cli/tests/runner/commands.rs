@@ -27,6 +27,7 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
     ("a_background_process_is_ended_when_its_runner_is_killed", background_of_a_killed_runner),
     ("an_orphan_in_the_group_of_a_wrapper_is_ended", orphan_of_a_wrapper),
     ("a_process_that_keeps_replacing_itself_gets_its_grace_period", replaces_itself),
+    ("a_process_that_keeps_replacing_itself_is_asked_to_end", replaces_itself_until_term),
     #[cfg(cerrojo_posix)]
     ("the_group_of_a_wrapper_is_killed_as_a_whole", group_of_a_wrapper),
     ("a_killed_runner_frees_long_before_its_ttl", killed_runner_frees),
@@ -134,6 +135,15 @@ fn replaces_itself() {
         hop() { if [ $((left -= 1)) = 0 ]; then touch done; else hop & fi; }; hop";
     world.run_script(&["x", "--ttl", "10m", "--grace", "1m"], script).assert_code(0);
     assert!(world.path("done").exists());
+}
+
+/// The grace period is longer than the test waits.
+fn replaces_itself_until_term() {
+    let world = world();
+    // A shell limits the depth of calls.
+    let hop = "hop() { if [ $((hops += 1)) = 500 ]; then exec sh hop; elif [ -e stay ]; then hop & fi; }; hop";
+    std::fs::write(world.path("hop"), hop).unwrap();
+    world.run_script(&["x", "--ttl", "1h", "--grace", "10m"], "sh hop").assert_code(0);
 }
 
 /// The second process keeps replacing itself, so only a signal to its group reaches it. It tells if it outlives the first.

@@ -124,20 +124,22 @@ impl Family {
     }
 
     pub(crate) fn kill(&mut self) {
-        self.descendants.kill_groups(self.leader);
         self.signal_all(Signal::KILL);
     }
 
-    /// Signals the command's group, and the descendants that have left the group.
+    /// Signals the command's groups, and the descendants outside them.
     fn signal_all(&mut self, signal: Signal) {
-        let descendants = self.descendants.find(self.leader).into_iter();
-        let (inside, outside): (Vec<_>, Vec<_>) =
-            descendants.partition(|member| member.group == Some(self.leader));
+        let mut members = self.descendants.find(self.leader);
+        let mut groups = self.descendants.groups(self.leader);
         // The id of an empty group may be reused.
-        if !self.has_leader_ended || !inside.is_empty() {
-            let _ = process::kill_process_group(self.leader, signal);
+        if !self.has_leader_ended || members.iter().any(|one| one.group == Some(self.leader)) {
+            groups.insert(self.leader);
         }
-        outside.iter().for_each(|member| member.signal(signal));
+        for group in groups {
+            let _ = process::kill_process_group(group, signal);
+            members.retain(|member| member.group != Some(group));
+        }
+        members.iter().for_each(|member| member.signal(signal));
     }
 
     /// Passes a signal on to the command's group. The leader's id cannot be reused before the leader is reaped.

@@ -2,6 +2,7 @@
 //! processes. `posix.rs` has the same functions without them.
 
 use std::{
+    collections::HashSet,
     ffi::CStr,
     fs, io, iter,
     os::fd::{BorrowedFd, OwnedFd},
@@ -107,8 +108,10 @@ impl Descendants {
         has_children
     }
 
-    /// In the guardian: kills the groups that descendants have made, as far as they are known.
-    pub(super) fn kill_groups(&mut self, _leader: Pid) {}
+    /// In the guardian: the command's groups that are known to last, even if the last look has found no member.
+    pub(super) fn groups(&self, _leader: Pid) -> HashSet<Pid> {
+        HashSet::new()
+    }
 
     /// In the runner: kills what a killed guardian has left. True: some may still be there.
     ///

@@ -2,8 +2,8 @@
 #![allow(unsafe_code, reason = "calls of the C library that no safe crate of ours has")]
 
 use std::{
-    env, ffi::CStr, io, mem::MaybeUninit, os::fd::BorrowedFd, path::PathBuf, ptr, thread,
-    time::Duration,
+    collections::HashSet, env, ffi::CStr, io, mem::MaybeUninit, os::fd::BorrowedFd, path::PathBuf,
+    ptr, thread, time::Duration,
 };
 
 use cerrojo::Instant;
@@ -81,6 +81,8 @@ pub(super) struct Descendants {
     leaders: Vec<ProcessInfo>,
     /// The id of a group that has ended may be reused.
     has_group_ended: bool,
+    /// A child that is forked during our STOP can inherit that, and miss the CONT after it. So CONT is repeated.
+    has_stopped_groups: bool,
     looked_at: Instant,
 }
 
@@ -90,6 +92,7 @@ impl Descendants {
             known: Vec::new(),
             leaders: Vec::new(),
             has_group_ended: false,
+            has_stopped_groups: false,
             looked_at: Instant::now(),
         })
     }
@@ -101,7 +104,7 @@ impl Descendants {
         self.leaders.retain(|old| {
             !has_ended(old.pid) && kernel::find(old.pid).is_none_or(|now| is_still(old, &now))
         });
-        let groups: Vec<_> = self.groups(leader).collect();
+        let groups = self.groups(leader);
         let is_ours = |group| groups.contains(&group);
         let mut found = tree::below(|process| {
             process.group.is_some_and(is_ours)
@@ -129,35 +132,34 @@ impl Descendants {
     /// A look misses a process that is started during it by one that then ends. So groups that seem to have only zombies are
     /// stopped for a second look.
     pub(super) fn are_left(&mut self, leader: Pid, _has_children: bool) -> bool {
-        if !self.find(leader).is_empty() {
-            return true;
+        let mut are_left = !self.find(leader).is_empty();
+        if !are_left && self.signal_groups(leader, Signal::STOP) {
+            self.has_stopped_groups = true;
+            are_left = !self.find(leader).is_empty();
         }
-        let are_left = self.signal_groups(leader, Signal::STOP) && !self.find(leader).is_empty();
-        self.signal_groups(leader, Signal::CONT);
+        if self.has_stopped_groups {
+            self.signal_groups(leader, Signal::CONT);
+        }
         are_left
     }
 
-    pub(super) fn kill_groups(&mut self, leader: Pid) {
-        self.note(leader);
-        self.signal_groups(leader, Signal::KILL);
-    }
-
     pub(super) fn kill_orphans(&mut self, leader: Pid, _guardian_start: u64) -> bool {
-        self.kill_groups(leader);
-        self.known.iter().for_each(|process| process.signal(Signal::KILL));
+        let found = self.find(leader);
+        self.signal_groups(leader, Signal::KILL);
+        found.iter().for_each(|process| process.signal(Signal::KILL));
         self.are_left(leader, false)
     }
 
-    /// The groups that the last look has not found ended.
-    fn groups(&self, leader: Pid) -> impl Iterator<Item = Pid> {
+    pub(super) fn groups(&self, leader: Pid) -> HashSet<Pid> {
         let own = (!self.has_group_ended).then_some(leader);
-        own.into_iter().chain(self.leaders.iter().map(|leader| leader.pid))
+        own.into_iter().chain(self.leaders.iter().map(|leader| leader.pid)).collect()
     }
 
     /// False: all have ended.
     fn signal_groups(&self, leader: Pid, signal: Signal) -> bool {
         let send = |group| process::kill_process_group(group, signal);
-        self.groups(leader).map(send).filter(|sent| *sent != Err(Errno::SRCH)).count() > 0
+        self.groups(leader).into_iter().map(send).filter(|sent| *sent != Err(Errno::SRCH)).count()
+            > 0
     }
 }
 
@@ -224,6 +226,8 @@ mod tests {
         process::{Command, Stdio},
     };
 
+    use rustix::process::{WaitId, WaitIdOptions};
+
     use super::*;
 
     #[test]
@@ -253,5 +257,21 @@ mod tests {
         };
         assert_eq!([now.start, now.start.map(|start| start - 1)].map(found_after), [1, 0]);
         stranger.wait().unwrap();
+    }
+
+    #[test]
+    fn a_process_that_has_missed_the_end_of_a_second_look_is_continued() {
+        let mut cat = Command::new("cat").stdin(Stdio::piped()).process_group(0).spawn().unwrap();
+        let pid = Pid::from_child(&cat);
+        let change = |options| process::waitid(WaitId::Pid(pid), options).unwrap();
+        process::kill_process(pid, Signal::STOP).unwrap();
+        change(WaitIdOptions::STOPPED);
+        let continues = |has_stopped_groups| {
+            let mut descendants = Descendants { has_stopped_groups, ..Descendants::new().unwrap() };
+            assert!(descendants.are_left(pid, false));
+            change(WaitIdOptions::CONTINUED | WaitIdOptions::NOHANG).is_some()
+        };
+        assert_eq!([false, true].map(continues), [false, true]);
+        cat.wait().unwrap();
     }
 }
