@@ -28,6 +28,8 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
     ("an_orphan_in_the_group_of_a_wrapper_is_ended", orphan_of_a_wrapper),
     ("a_process_that_keeps_replacing_itself_gets_its_grace_period", replaces_itself),
     ("a_process_that_keeps_replacing_itself_is_asked_to_end", replaces_itself_until_term),
+    ("a_process_that_keeps_replacing_itself_ends_with_its_guardian", replaces_itself_unguarded),
+    ("a_command_that_joins_its_childs_group_is_ended", joins_another_group),
     #[cfg(cerrojo_posix)]
     ("the_group_of_a_wrapper_is_killed_as_a_whole", group_of_a_wrapper),
     ("a_killed_runner_frees_long_before_its_ttl", killed_runner_frees),
@@ -37,6 +39,8 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
 /// The file stays locked until all processes that have it open are gone.
 const ALONE: &str = "exec 9> group; flock -n 9 || exit 9; echo $CERROJO_TOKEN > token;";
 const FOREVER: &str = "while [ -e stay ]; do sleep 0.05; done";
+/// Keeps replacing itself with a child, if it is saved as `hop`. A shell limits the depth of calls.
+const HOP: &str = "hop() { if [ $((hops += 1)) = 500 ]; then exec sh hop; elif [ -e stay ]; then hop & fi; }; hop";
 const NEXT: &str = "flock -n group true || exit 8; echo $CERROJO_TOKEN";
 
 fn world() -> World {
@@ -140,10 +144,31 @@ fn replaces_itself() {
 /// The grace period is longer than the test waits.
 fn replaces_itself_until_term() {
     let world = world();
-    // A shell limits the depth of calls.
-    let hop = "hop() { if [ $((hops += 1)) = 500 ]; then exec sh hop; elif [ -e stay ]; then hop & fi; }; hop";
-    std::fs::write(world.path("hop"), hop).unwrap();
+    std::fs::write(world.path("hop"), HOP).unwrap();
     world.run_script(&["x", "--ttl", "1h", "--grace", "10m"], "sh hop").assert_code(0);
+}
+
+fn replaces_itself_unguarded() {
+    let world = world();
+    std::fs::write(world.path("hop"), HOP).unwrap();
+    let wait = "touch ready; while [ -e ready ]; do sleep 0.02; done";
+    let script = format!("{ALONE} {wait}; sh hop; touch hopping; {FOREVER}");
+    let (runner, processes) = held(&world, &["x", "--ttl", "10m"], &script);
+    std::fs::remove_file(world.path("ready")).unwrap();
+    world.await_file("hopping");
+    processes.guardian.signal(Signal::KILL);
+    runner.finish().assert_code(71);
+    world.run_script(&["x", "-n"], NEXT).assert_code(0);
+}
+
+fn joins_another_group() {
+    let world = world();
+    let perl = "if ($child = fork) { setpgrp $child, $child; setpgrp 0, $child; open F, q(>ready) }
+        sleep 1 while -e q(stay)";
+    let (_runner, processes) =
+        held(&world, &["x", "--ttl", "10m"], &format!("{ALONE} exec perl -e '{perl}'"));
+    processes.runner.signal(Signal::KILL);
+    enters_alone(&world, world.start_script(&["x"], NEXT));
 }
 
 /// The second process keeps replacing itself, so only a signal to its group reaches it. It tells if it outlives the first.

@@ -48,10 +48,12 @@ pub(crate) struct Family {
 impl Family {
     /// Starts the launcher. From then on no signal but KILL and STOP affects this process: only the runner controls it.
     pub(crate) fn start(mut launcher: Command, ends: [End; 2]) -> io::Result<Self> {
-        let descendants = Descendants::new()?;
+        let mut descendants = Descendants::new()?;
         launcher.process_group(0);
         // The command inherits the runner's signal mask, so ours is changed later.
         let leader = Pid::from_child(&spawn_with(launcher, ends)?);
+        // The command may leave its group.
+        descendants.note(leader);
         let mut blocked = SigSet::all();
         blocked.remove(NixSignal::SIGCHLD);
         blocked.thread_set_mask()?;

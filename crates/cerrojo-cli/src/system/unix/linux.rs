@@ -122,11 +122,16 @@ impl Descendants {
         let is_orphan =
             |member: &&ProcessInfo| member.start >= Some(guardian_start) && member.group != ours;
         let orphans: Vec<_> = descendants.iter().filter(is_orphan).collect();
+        if orphans.iter().any(|orphan| orphan.group == Some(leader)) {
+            let _ = process::kill_process_group(leader, Signal::KILL);
+        }
         orphans.iter().for_each(|orphan| orphan.signal(Signal::KILL));
-        // The others are reaped by their parents, or become ours.
-        let is_reaped =
-            |pid| matches!(process::waitpid(Some(pid), WaitOptions::NOHANG), Ok(Some(_)));
-        orphans.iter().filter(|orphan| !is_reaped(orphan.pid)).count() > 0
+        for orphan in &orphans {
+            // The others are reaped by their parents, or become ours.
+            let _ = process::waitpid(Some(orphan.pid), WaitOptions::NOHANG);
+        }
+        // Any of them may have started a child since the look.
+        !orphans.is_empty()
     }
 }
 
