@@ -55,6 +55,23 @@ pub async fn whoever_keeps_a_lock_goes_on_though_others_renew_it<S: Store>(
     site.until_queued(0).await
 }
 
+pub async fn a_release_finds_a_lock_that_has_outlived_its_first_session<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (store, others) = (S::connect(&site.url("")).await?, site.locks().await?);
+    let request = Request::new(NAME.parse()?, ttl(ENDLESS_MS / 2));
+    let Acquired::Granted(mut lease) = store.acquire(&request).await? else {
+        return Err("a free lock was refused".into());
+    };
+    let first = site.first(NAME)?.session;
+    others.renew(request.name(), lease.owner(), ttl(ENDLESS_MS)).await?;
+    site.end_session(first)?;
+    soon("the end of the session", lease.ended()).await?;
+    assert_eq!(site.queue(NAME)?.len(), 1);
+    lease.release().await?;
+    site.until_queued(0).await
+}
+
 pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S: Store>(
     site: Site<S>,
 ) -> Outcome {

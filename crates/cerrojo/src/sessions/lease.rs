@@ -192,7 +192,11 @@ impl<S: SessionStore> Lease for SessionLease<S> {
     /// Removes the entry from any session.
     async fn release(&mut self) -> Result<()> {
         let has_left = match &self.attached {
-            Some(attached) => attached.live.session.leave(&attached.entry).await?,
+            Some(attached) => match attached.live.session.leave(&attached.entry).await {
+                // Another process may have moved the entry before this session ended.
+                Err(error) if error.kind() == ErrorKind::Lost => false,
+                left => left?,
+            },
             None if self.is_alone => false,
             None => return Err(not_held(&self.name)),
         };

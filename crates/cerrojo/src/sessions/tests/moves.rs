@@ -32,6 +32,20 @@ async fn the_holder_goes_on_after_a_renewal_by_owner_id() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_release_after_the_end_of_its_session_finds_only_a_lock_that_has_moved() {
+    let script = Script::default();
+    let (locks, others) = (shared(&script), shared(&script));
+    let mut moved = granted(&locks, "a", secs(6)).await;
+    let mut ended = granted(&locks, "b", secs(6)).await;
+    others.renew(&name("a"), moved.owner(), secs(100)).await.unwrap();
+    script.end_sessions_of(secs(6));
+    assert!(script.has("a"));
+    moved.release().await.unwrap();
+    assert!(!script.has("a"));
+    assert_eq!(ended.release().await.unwrap_err().kind(), ErrorKind::Lost);
+}
+
+#[tokio::test(start_paused = true)]
 async fn resumes_side_by_side_share_their_heartbeats() {
     let script = Script::default();
     let (locks, mut owners) = (shared(&script), Vec::new());
