@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     SessionStore,
-    cleanup::OwnerKey,
+    cleanup::{OwnerKey, false_if_ended},
     client::{Client, Contention, TRIES_MAX, ended_too_soon, remove_all},
     lease::SessionLease,
     pool::{Pool, Sharing},
@@ -113,7 +113,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
         }
         let mut was_there = false;
         for slot in sessions {
-            was_there |= remove_all(&slot, name, owner).await?;
+            was_there |= false_if_ended(remove_all(&slot, name, owner).await)?;
         }
         lost_unless(was_there, name)
     }

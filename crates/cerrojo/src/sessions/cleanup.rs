@@ -119,6 +119,14 @@ pub(super) fn is_done(removed: &Result<bool>) -> bool {
     removed.as_ref().map_or_else(|error| error.kind() == ErrorKind::Lost, |_| true)
 }
 
+/// Whether a removal has found its entry. A session that has ended has none, but the entry may have moved to another one before.
+pub(super) fn false_if_ended(removed: Result<bool>) -> Result<bool> {
+    match removed {
+        Err(error) if error.kind() == ErrorKind::Lost => Ok(false),
+        removed => removed,
+    }
+}
+
 /// Runs the scheduled removals of a session, and closes it.
 pub(super) struct CleanupTask<S: Session> {
     pub(super) session: Arc<S>,

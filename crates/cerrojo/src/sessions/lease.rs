@@ -4,7 +4,7 @@ use std::{fmt, num::NonZeroU64, sync::Arc, time::Duration};
 
 use super::{
     Position, Session, SessionStore,
-    cleanup::{OwnerKey, Target},
+    cleanup::{OwnerKey, Target, false_if_ended},
     client::Client,
     live::{LiveSession, MoveEnd, Reservation},
     store::EntryOf,
@@ -192,11 +192,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
     /// Removes the entry from any session.
     async fn release(&mut self) -> Result<()> {
         let has_left = match &self.attached {
-            Some(attached) => match attached.live.session.leave(&attached.entry).await {
-                // Another process may have moved the entry before this session ended.
-                Err(error) if error.kind() == ErrorKind::Lost => false,
-                left => left?,
-            },
+            Some(attached) => false_if_ended(attached.live.session.leave(&attached.entry).await)?,
             None if self.is_alone => false,
             None => return Err(not_held(&self.name)),
         };

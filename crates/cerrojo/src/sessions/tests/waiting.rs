@@ -9,7 +9,7 @@ use crate::{
     ErrorKind,
     clock::{self, Instant},
     sessions::WEIGHT_MAX,
-    spi::{Lease, Request, Wait},
+    spi::{Backend, Lease, Request, Wait},
 };
 
 #[tokio::test(start_paused = true)]
@@ -102,6 +102,27 @@ async fn a_waiter_that_asks_again_never_waits_behind_itself() {
     script.fail(false);
     let lease = clock::within(Duration::from_secs(5), ask(&locks, &waits)).await.unwrap();
     assert_eq!((lease.unwrap().unwrap().ttl(), script.entries("a")), (secs(20), 1));
+}
+
+/// The store fails as above. Then the session that the waiter has left ends unnoticed.
+#[tokio::test(start_paused = true)]
+async fn a_moved_entry_is_given_back_though_its_earlier_session_has_ended() {
+    let script = Script::default();
+    let (locks, others) = (shared(&script), shared(&script));
+    let mut held = granted(&others, "a", secs(300)).await;
+    let waits = Request::new(name("a"), secs(20)).with_wait(Wait::Forever);
+    let (answer, ()) = tokio::join!(ask(&locks, &waits), async {
+        pass(Duration::from_secs(30)).await;
+        script.fail_from_one_answer_on();
+        held.release().await.unwrap();
+    });
+    answer.unwrap_err();
+    script.be_silent();
+    script.end_sessions_of(secs(6));
+    script.fail(false);
+    assert_eq!(script.session_ttls_of("a"), [secs(20)]);
+    locks.give_back(waits.name(), waits.owner()).await.unwrap();
+    assert!(!script.has("a"));
 }
 
 #[tokio::test(start_paused = true)]
