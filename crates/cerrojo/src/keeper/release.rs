@@ -119,7 +119,8 @@ fn may_be_relied_on(record: &LeaseRecord, cause: Cause) -> bool {
     cause == Cause::Refused && record.published.is_given_out()
 }
 
-/// The user releases a lost lease within its validity. As any release, that ends it for all who know the owner id.
+/// The user releases a lost lease within its validity. After a refused renewal, that ends it for all who know the owner id, as
+/// any release does. After the end of its session, a lock that another process has renewed stays.
 pub(super) async fn release_lost(record: &LeaseRecord, kept: &mut Kept, cause: Cause) {
     if may_be_relied_on(record, cause) {
         drop(attempt(record, kept).await);

@@ -145,9 +145,7 @@ impl<S: SessionStore> Client<S> {
     ) -> Result<()> {
         for live in sessions {
             let cleared = remove_all(live, request.name(), request.owner()).await;
-            if let Err(error) = cleared
-                && !live.has_ended()
-            {
+            if let Err(error) = live.unless_ended(cleared) {
                 sessions.iter().for_each(|live| self.mark_uncertain(Arc::clone(live), request));
                 self.mark_moved(request, &Weak::new());
                 return Err(error);

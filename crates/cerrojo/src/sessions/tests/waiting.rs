@@ -8,7 +8,7 @@ use super::{Script, ask, granted, name, pass, script::CALL_LIMIT, secs, shared};
 use crate::{
     ErrorKind,
     clock::{self, Instant},
-    sessions::WEIGHT_MAX,
+    sessions::{Sessions, WEIGHT_MAX},
     spi::{Backend, Lease, Request, Wait},
 };
 
@@ -105,10 +105,8 @@ async fn a_waiter_that_asks_again_never_waits_behind_itself() {
 }
 
 /// The store fails as above. Then the session that the waiter has left ends unnoticed.
-#[tokio::test(start_paused = true)]
-async fn a_moved_entry_is_given_back_though_its_earlier_session_has_ended() {
-    let script = Script::default();
-    let (locks, others) = (shared(&script), shared(&script));
+async fn moved_out_of_an_ended_session(script: &Script) -> (Sessions<Script>, Request) {
+    let (locks, others) = (shared(script), shared(script));
     let mut held = granted(&others, "a", secs(300)).await;
     let waits = Request::new(name("a"), secs(20)).with_wait(Wait::Forever);
     let (answer, ()) = tokio::join!(ask(&locks, &waits), async {
@@ -121,8 +119,23 @@ async fn a_moved_entry_is_given_back_though_its_earlier_session_has_ended() {
     script.end_sessions_of(secs(6));
     script.fail(false);
     assert_eq!(script.session_ttls_of("a"), [secs(20)]);
+    (locks, waits)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moved_entry_is_given_back_though_its_earlier_session_has_ended() {
+    let script = Script::default();
+    let (locks, waits) = moved_out_of_an_ended_session(&script).await;
     locks.give_back(waits.name(), waits.owner()).await.unwrap();
     assert!(!script.has("a"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_asks_again_is_granted_though_its_earlier_session_has_ended() {
+    let script = Script::default();
+    let (locks, waits) = moved_out_of_an_ended_session(&script).await;
+    let lease = ask(&locks, &waits).await.unwrap().unwrap();
+    assert_eq!((lease.ttl(), script.entries("a")), (secs(20), 1));
 }
 
 #[tokio::test(start_paused = true)]
