@@ -2,6 +2,7 @@
 //! own.
 
 mod full;
+mod given_up;
 pub(crate) mod site;
 mod users;
 mod writes;
@@ -24,6 +25,7 @@ pub(crate) fn group() -> Group {
     ]);
     all.extend(users::tests(&sites));
     all.extend(full::tests(&sites));
+    all.extend(given_up::tests(&sites));
     all.extend(writes::tests(&sites));
     Group::waiting("faults", all).needs("etcd")
 }

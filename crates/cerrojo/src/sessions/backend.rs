@@ -6,8 +6,8 @@ use tokio::sync::Semaphore;
 
 use super::{
     SessionStore,
-    cleanup::{OwnerKey, false_if_ended},
-    client::{Client, Contention, TRIES_MAX, ended_too_soon, remove_all},
+    cleanup::OwnerKey,
+    client::{Client, Contention, TRIES_MAX, ended_too_soon, remove_from_all},
     lease::SessionLease,
     pool::{Pool, Sharing},
     waiting::Outcome,
@@ -108,12 +108,9 @@ impl<S: SessionStore> Backend for Sessions<S> {
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         let sessions = self.client.take_uncertain(&OwnerKey::new(name, owner)).sessions;
-        if sessions.is_empty() {
+        let was_there = remove_from_all(&sessions, name, owner).await?;
+        if !was_there && sessions.iter().all(|live| live.has_ended()) {
             return self.release(name, owner).await;
-        }
-        let mut was_there = false;
-        for slot in sessions {
-            was_there |= false_if_ended(remove_all(&slot, name, owner).await)?;
         }
         lost_unless(was_there, name)
     }
@@ -159,10 +156,8 @@ impl<S: SessionStore> Backend for Sessions<S> {
     }
 
     async fn withdraw(&self, name: &LockName, owner: OwnerId) {
-        for live in self.client.take_uncertain(&OwnerKey::new(name, owner)).sessions {
-            // After a failure the session's clean-up task goes on trying.
-            drop(remove_all(&live, name, owner).await);
-        }
+        let sessions = self.client.take_uncertain(&OwnerKey::new(name, owner)).sessions;
+        drop(remove_from_all(&sessions, name, owner).await);
     }
 
     /// A store with a runtime of its own outlives the caller's runtime.

@@ -146,6 +146,8 @@ impl<S: Session> CleanupTask<S> {
             () = self.work() => {
                 // New users must see the end before the store passes the session's locks on.
                 drop(end);
+                // Callers must not wait for the answer to a command until the store has closed the session.
+                drop(self);
                 session.close().await;
             }
         }

@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     Session, SessionStore,
-    cleanup::{OwnerKey, Target},
+    cleanup::{OwnerKey, Target, false_if_ended},
     live::{LiveSession, Reservation},
     pool::{self, Pool, Sharing},
 };
@@ -124,17 +124,19 @@ impl<S: SessionStore> Client<S> {
         let Uncertain { sessions, has_moved } = self.take_uncertain(&OwnerKey::of(request));
         if let [live] = &sessions[..]
             && !has_moved
+            && !live.has_ended()
         {
             return Ok(Some(self.slot(live, request)));
         }
         self.clear(&sessions, request).await.map(|()| None)
     }
 
-    /// Forgets where the owner may have an entry, and returns those sessions that still live. Their scheduled removals stay.
+    /// Forgets where the owner may have an entry, and returns those sessions. Their scheduled removals stay.
+    ///
+    /// Sessions that have ended are among them. One that this client has given up may live on in the store, as after an election, and
+    /// a late request can still make an entry in it.
     pub(super) fn take_uncertain(&self, key: &OwnerKey) -> Uncertain<S::Session> {
-        let mut uncertain = self.uncertain.lock().remove(key).unwrap_or_default();
-        uncertain.sessions.retain(|live| !live.has_ended());
-        uncertain
+        self.uncertain.lock().remove(key).unwrap_or_default()
     }
 
     /// Removes the owner's entries from these sessions. After an error they are uncertain.
@@ -143,15 +145,12 @@ impl<S: SessionStore> Client<S> {
         sessions: &[Arc<LiveSession<S::Session>>],
         request: &Request,
     ) -> Result<()> {
-        for live in sessions {
-            let cleared = remove_all(live, request.name(), request.owner()).await;
-            if let Err(error) = live.unless_ended(cleared) {
-                sessions.iter().for_each(|live| self.mark_uncertain(Arc::clone(live), request));
-                self.mark_moved(request, &Weak::new());
-                return Err(error);
-            }
+        let cleared = remove_from_all(sessions, request.name(), request.owner()).await;
+        if cleared.is_err() {
+            sessions.iter().for_each(|live| self.mark_uncertain(Arc::clone(live), request));
+            self.mark_moved(request, &Weak::new());
         }
-        Ok(())
+        cleared.map(drop)
     }
 
     pub(super) fn slot(&self, live: &Arc<LiveSession<S::Session>>, request: &Request) -> SlotOf<S> {
@@ -159,7 +158,7 @@ impl<S: SessionStore> Client<S> {
     }
 
     /// Records that the owner may have an entry here. Unless it retries or gives back, the entry is removed after a
-    /// TTL.
+    /// TTL, or ends with its session.
     pub(super) fn mark_uncertain(&self, live: Arc<LiveSession<S::Session>>, request: &Request) {
         let end = Instant::now() + live.session.ttl().get();
         live.remove_at(all_of(request), end);
@@ -191,19 +190,29 @@ impl<S: SessionStore> Client<S> {
         let guard = live.removal_guard(all_of(request));
         let done = work.await;
         guard.disarm();
-        live.unless_ended(done).inspect_err(|_| self.mark_uncertain(live.session(), request))
+        if done.as_ref().is_err_and(|error| error.kind() != ErrorKind::Lost) {
+            self.mark_uncertain(live.session(), request);
+        }
+        live.unless_ended(done)
     }
 }
 
-/// Removes the owner's entries now, and cancels their scheduled removals.
-pub(super) async fn remove_all<S: Session>(
-    live: &LiveSession<S>,
+/// Removes the owner's entries now, and cancels their scheduled removals. Returns whether there was one, or the first error.
+///
+/// A session that fails does not keep the others from being cleared. While it lives, its clean-up task goes on trying.
+pub(super) async fn remove_from_all<S: Session>(
+    sessions: &[Arc<LiveSession<S>>],
     name: &LockName,
     owner: OwnerId,
 ) -> Result<bool> {
-    let guard = live.removal_guard(Target::AllOf(OwnerKey::new(name, owner)));
-    live.cancel_removals(OwnerKey::new(name, owner)).await;
-    guard.remove().await
+    let mut was_there = Ok(false);
+    for live in sessions {
+        let guard = live.removal_guard(Target::AllOf(OwnerKey::new(name, owner)));
+        live.cancel_removals(OwnerKey::new(name, owner)).await;
+        let removed = false_if_ended(guard.remove().await);
+        was_there = was_there.and_then(|before| Ok(removed? || before));
+    }
+    was_there
 }
 
 pub(super) fn all_of<E>(request: &Request) -> Target<E> {

@@ -287,7 +287,7 @@ impl<S: Session> LiveSession<S> {
     pub(super) async fn cancel_removals(&self, key: OwnerKey) -> Vec<Removal<S::Entry>> {
         let (answer, cancelled) = oneshot::channel();
         self.send(Command::Cancel(key, answer));
-        cancelled.await.unwrap_or_default()
+        self.answer(cancelled).await.unwrap_or_default()
     }
 
     /// The owner relies on its entry for another TTL, whatever a failed move has scheduled.
@@ -305,12 +305,17 @@ impl<S: Session> LiveSession<S> {
         drop(self.commands.send(command));
     }
 
+    /// `None`: the task has ended. A command that is sent just then can stay in the channel.
+    async fn answer<T>(&self, answer: oneshot::Receiver<T>) -> Option<T> {
+        self.closed.run_until_cancelled(answer).await?.ok()
+    }
+
     /// Ready when no removal of this owner is under way.
     pub(super) async fn move_guard(&self, key: OwnerKey) -> MoveGuard<'_, S> {
         let (answer, suspended) = oneshot::channel();
         self.send(Command::BeginMove(key.clone(), answer));
         let guard = MoveGuard { live: self, key, end: MoveEnd::Unknown };
-        drop(suspended.await);
+        self.answer(suspended).await;
         guard
     }
 

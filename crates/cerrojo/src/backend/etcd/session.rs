@@ -1,6 +1,14 @@
 //! A session: an etcd lease and its entries.
 
-use std::{num::NonZeroU64, ops::Range, sync::Arc, time::Duration};
+use std::{
+    num::NonZeroU64,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use super::{
     batch::Lane,
@@ -50,6 +58,8 @@ pub struct EtcdSession {
     no_room: Option<Arc<EtcdError>>,
     heartbeat: Arc<Heartbeat>,
     versions: Arc<Versions<i64>>,
+    /// Whether etcd has refused a transaction because the session has ended.
+    has_ended: Arc<AtomicBool>,
 }
 
 /// The result of a transaction that names a version of the session's key.
@@ -64,7 +74,8 @@ enum Versioned {
 impl EtcdSession {
     pub(super) fn new(store: Arc<EtcdClient>, lease: i64, ttl: Ttl, kind: &'static [u8]) -> Self {
         let (key, heartbeat) = (store.space.session(lease), Arc::new(Heartbeat::new(lease, ttl)));
-        Self { store, lease, ttl, key, kind, no_room: None, heartbeat, versions: Arc::default() }
+        let (versions, has_ended) = Default::default();
+        Self { store, lease, ttl, key, kind, no_room: None, heartbeat, versions, has_ended }
     }
 
     /// A second handle of this session, for a task that may outlive `self`.
@@ -74,6 +85,7 @@ impl EtcdSession {
             key: self.key.clone(),
             heartbeat: Arc::clone(&self.heartbeat),
             versions: Arc::clone(&self.versions),
+            has_ended: Arc::clone(&self.has_ended),
             no_room: self.no_room.clone(),
             ..*self
         }
@@ -87,6 +99,10 @@ impl EtcdSession {
         queue: &Keys,
     ) -> Result<Versioned, EtcdError> {
         let (version, rewrite) = self.versions.latest().await;
+        // The key of such a session is never rewritten, so all its waiters would ask in turn.
+        if self.has_ended.load(Ordering::Acquire) {
+            return Err(CallError::SessionEnded.into());
+        }
         // A rewrite would void the requests that it passes. None waits for a key that is not there yet.
         let lane = if rewrite.is_some() && version != 0 { Lane::Asking } else { lane };
         let pending = self.versions.pending(version);
@@ -103,7 +119,7 @@ impl EtcdSession {
         {
             self.versions.learn(key.mod_revision);
         }
-        let answer = answer?;
+        let answer = answer.map_err(|error| self.noting_end(error))?;
         if answer.succeeded {
             if rewrite.is_some() {
                 self.versions.learn(answer.revision());
@@ -115,9 +131,14 @@ impl EtcdSession {
                 self.versions.learn(key.mod_revision);
                 Ok(Versioned::Outdated)
             }
-            None if version != 0 => Err(CallError::SessionEnded.into()),
+            None if version != 0 => Err(self.noting_end(CallError::SessionEnded.into())),
             _ => Ok(Versioned::Not(answer)),
         }
+    }
+
+    fn noting_end(&self, error: EtcdError) -> EtcdError {
+        self.has_ended.fetch_or(error.kind() == ErrorKind::Lost, Ordering::AcqRel);
+        error
     }
 
     async fn try_enter(&self, request: &Request) -> Result<Option<(Entry, Position)>, EtcdError> {

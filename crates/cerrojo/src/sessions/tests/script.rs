@@ -40,6 +40,8 @@ struct State {
     /// When each withdrawal was answered.
     withdrawals: Vec<Instant>,
     fails: bool,
+    /// Only the sessions with this TTL fail.
+    fails_in: Option<Ttl>,
     hangs: bool,
     is_silent: bool,
     loses_answer: bool,
@@ -95,6 +97,10 @@ pub(super) struct ScriptedSession {
 impl Script {
     pub(super) fn fail(&self, fails: bool) {
         self.state().fails = fails;
+    }
+
+    pub(super) fn fail_in_sessions_of(&self, ttl: Ttl) {
+        self.state().fails_in = Some(ttl);
     }
 
     pub(super) fn hang(&self) {
@@ -251,6 +257,9 @@ impl Script {
 impl ScriptedSession {
     async fn ask(&self) -> Result<()> {
         self.script.ask().await?;
+        if self.script.state().fails_in == Some(self.ttl) {
+            return Err(Error::new(ErrorKind::Unavailable, "told to fail here"));
+        }
         match self.script.state().sessions.contains_key(&self.id) {
             true => Ok(()),
             false => Err(Error::new(ErrorKind::Lost, "the session has ended")),

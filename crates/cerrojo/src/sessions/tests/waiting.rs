@@ -130,6 +130,16 @@ async fn a_moved_entry_is_given_back_though_its_earlier_session_has_ended() {
     assert!(!script.has("a"));
 }
 
+/// A full etcd refuses a withdrawal that has to write, and takes one that only deletes.
+#[tokio::test(start_paused = true)]
+async fn a_moved_entry_is_given_back_though_its_earlier_session_keeps_failing() {
+    let script = Script::default();
+    let (locks, waits) = moved_out_of_an_ended_session(&script).await;
+    script.fail_in_sessions_of(secs(6));
+    let given = locks.give_back(waits.name(), waits.owner()).await;
+    assert_eq!((given.unwrap_err().kind(), script.has("a")), (ErrorKind::Unavailable, false));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_waiter_that_asks_again_is_granted_though_its_earlier_session_has_ended() {
     let script = Script::default();
