@@ -165,7 +165,7 @@ impl<'a> Script<'a> {
         }
         let (at, asked) = (Instant::now(), (started.wish.since, started.offset));
         started.child.hang_up();
-        let status = started.child.end(PATIENCE)?;
+        let status = self.end_of_runner(&mut started)?;
         self.report(order, &started.wish, status)?;
         if status.success() && leases.is_empty() {
             return Err(self.wrong(order, "succeeded, but its command did not run under a lock"));
@@ -183,6 +183,20 @@ impl<'a> Script<'a> {
             Some(warning) => self.notes.setback(&started.wish, Told::Lost, &warning),
             None => self.rely_on_hold(leases, length),
         }
+    }
+
+    /// With `--hold-at-least`, a runner waits for the store while its lease is valid, and a distant ZooKeeper may never answer in
+    /// time. The script then gives up, which a fault has to excuse.
+    fn end_of_runner(&self, started: &mut Started) -> io::Result<ExitStatus> {
+        let error = match started.child.end(PATIENCE) {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => error,
+            ended => return ended,
+        };
+        let is_for_hold = |it: &String| it.contains(r#"{"waiting""#) && it.contains("` has to ");
+        let notice = self.complaint()?.filter(is_for_hold).ok_or(error)?;
+        self.notes.setback(&started.wish, Told::Failed, &notice)?;
+        started.child.terminate()?;
+        started.child.end(PATIENCE)
     }
 
     /// After a success with `--hold-at-least`, nobody else gets the lock for so long after the grant.
