@@ -273,7 +273,8 @@ fn restored() -> Result<(), Failed> {
     let server = PostgresServer::builder().fast().start()?;
     server.superuser_sql("CREATE TABLE steps (a int)")?;
     let backup = server.back_up()?;
-    server.superuser_sql("INSERT INTO steps VALUES (1); SELECT pg_create_restore_point('one')")?;
+    server.superuser_sql("INSERT INTO steps VALUES (1)")?;
+    server.mark_restore_point("one")?;
     server.superuser_sql("INSERT INTO steps VALUES (2)")?;
     let before = timeline(&server)?;
     server.stop()?;

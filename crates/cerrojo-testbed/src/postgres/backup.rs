@@ -61,6 +61,20 @@ impl PostgresServer {
         PostgresBackup::of(self, self.data().join("pg_wal"))
     }
 
+    /// Names this point in time, for [`PostgresBuilder::restored`](crate::PostgresBuilder::restored).
+    ///
+    /// # Errors
+    ///
+    /// When the server does not run.
+    pub fn mark_restore_point(&self, name: &str) -> io::Result<()> {
+        // The point alone stays in the WAL's buffer for a while, where a restore does not find it. A transaction with an id
+        // flushes it at its commit.
+        self.superuser_sql(&format!(
+            "SET synchronous_commit = local; SELECT pg_create_restore_point('{name}'), txid_current()"
+        ))
+        .map(drop)
+    }
+
     /// Kills the server, and restores it on the same port to the point in time at which its own `backup` ended. Returns once it
     /// takes writes.
     ///

@@ -151,9 +151,9 @@ impl PostgresBuilder {
         self
     }
 
-    /// Restores `backup` up to `point`, a name that was given to `pg_create_restore_point` after the backup. The new server is
-    /// a primary on a timeline of its own. The original server need not run, but it must not have been dropped, since the WAL
-    /// is read from its folder.
+    /// Restores `backup` up to `point`, a name that was given to [`PostgresServer::mark_restore_point`] after the backup. The new
+    /// server is a primary on a timeline of its own. The original server need not run, but it must not have been dropped, since the
+    /// WAL is read from its folder.
     #[must_use]
     pub fn restored(mut self, backup: &PostgresBackup, point: &str) -> Self {
         let restore = backup.up_to(point);

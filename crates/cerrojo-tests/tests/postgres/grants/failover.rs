@@ -114,7 +114,7 @@ pub(crate) async fn tokens_jump_where_a_backup_is_restored_to_a_point_in_time(_:
     let early = locks.acquire("a").await?;
     let backup = site.server.back_up()?;
     early.release().await?;
-    site.server.superuser_sql("SELECT pg_create_restore_point('here')")?;
+    site.server.mark_restore_point("here")?;
     let mut tokens = Vec::new();
     for _ in 0..50 {
         let guard = locks.acquire("a").wait(LONG).await?;
@@ -143,7 +143,7 @@ pub(crate) async fn tokens_rise_where_a_backup_is_restored_twice_to_one_timeline
 ) -> Outcome {
     let site = Site::alone().await?;
     let backup = site.server.back_up()?;
-    site.server.superuser_sql("SELECT pg_create_restore_point('here')")?;
+    site.server.mark_restore_point("here")?;
     let mut tokens = Vec::new();
     for _ in 0..2 {
         let server = Arc::new(fast().restored(&backup, "here").start()?);

@@ -185,7 +185,7 @@ pub(crate) async fn a_busy_store_repeats_no_token_after_restores_whichever_relea
     init(&site).await?;
     site.session().await?.ask(RELEASED_LIFE).await?;
     let backup = site.server.back_up()?;
-    site.server.superuser_sql("SELECT pg_create_restore_point('here')")?;
+    site.server.mark_restore_point("here")?;
     let mut forgotten = 0;
     for hours in 0..2 {
         let server = Arc::new(fast().clock_skew().restored(&backup, "here").start()?);
