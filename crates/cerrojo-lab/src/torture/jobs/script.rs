@@ -192,9 +192,14 @@ impl<'a> Script<'a> {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => error,
             ended => return ended,
         };
-        let is_for_hold = |it: &String| it.contains(r#"{"waiting""#) && it.contains("` has to ");
-        let notice = self.complaint()?.filter(is_for_hold).ok_or(error)?;
-        self.notes.setback(&started.wish, Told::Failed, &notice)?;
+        // A warning may have followed the notice.
+        let said = fs::read_to_string(self.errors())?;
+        let is_for_hold = |it: &&str| it.contains(r#"{"waiting""#) && it.contains("` has to ");
+        self.notes.setback(
+            &started.wish,
+            Told::Failed,
+            said.lines().find(is_for_hold).ok_or(error)?,
+        )?;
         started.child.terminate()?;
         started.child.end(PATIENCE)
     }
