@@ -159,13 +159,18 @@ impl<'a> Script<'a> {
         let hold = work.hold_at_least.iter().flat_map(|it| ["--hold-at-least".into(), millis(*it)]);
         let options = options(request).into_iter().chain(and).chain(hold).chain(shell(work));
         let mut started = self.start(order, "run", &Vec::from_iter(options))?;
-        let leases = self.watch(&mut started, request.wait + PATIENCE, work)?;
+        let latest_start = Instant::now() + request.wait + PATIENCE;
+        let leases = self.watch(&mut started, latest_start.remaining(), work)?;
         if work.fate == Fate::RunnerKilled && !leases.is_empty() && kill(&mut started.child)? {
             return self.await_helpers(&started.child);
         }
         let (at, asked) = (Instant::now(), (started.wish.since, started.offset));
         started.child.hang_up();
-        let status = self.end_of_runner(&mut started)?;
+        // Work that started later would run unwatched.
+        let limit = if leases.is_empty() { latest_start.remaining() } else { PATIENCE };
+        let Some(status) = self.end_of_runner(&mut started, limit)? else {
+            return self.await_helpers(&started.child);
+        };
         self.report(order, &started.wish, status)?;
         if status.success() && leases.is_empty() {
             return Err(self.wrong(order, "succeeded, but its command did not run under a lock"));
@@ -186,22 +191,22 @@ impl<'a> Script<'a> {
     }
 
     /// With `--hold-at-least`, a runner waits for the store while its lease is valid, and a distant ZooKeeper may never answer in
-    /// time. The script then gives up, which a fault has to excuse.
-    fn end_of_runner(&self, started: &mut Started) -> io::Result<ExitStatus> {
-        let error = match started.child.end(PATIENCE) {
+    /// time. After `limit` the script gives up, which a fault has to excuse. `None`: its SIGTERM has ended the runner.
+    fn end_of_runner(
+        &self,
+        started: &mut Started,
+        limit: Duration,
+    ) -> io::Result<Option<ExitStatus>> {
+        let error = match started.child.end(limit) {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => error,
-            ended => return ended,
+            ended => return ended.map(Some),
         };
         // A warning may have followed the notice.
         let said = fs::read_to_string(self.errors())?;
         let is_for_hold = |it: &&str| it.contains(r#"{"waiting""#) && it.contains("` has to ");
-        self.notes.setback(
-            &started.wish,
-            Told::Failed,
-            said.lines().find(is_for_hold).ok_or(error)?,
-        )?;
-        started.child.terminate()?;
-        started.child.end(PATIENCE)
+        let notice = said.lines().find(is_for_hold).ok_or(error)?;
+        self.notes.setback(&started.wish, Told::Failed, notice)?;
+        terminate(&mut started.child)
     }
 
     /// After a success with `--hold-at-least`, nobody else gets the lock for so long after the grant.
@@ -222,11 +227,7 @@ impl<'a> Script<'a> {
         let options = ["--ttl".to_owned(), millis(request.ttl)].into_iter().chain(shell(work));
         let mut started = self.start(order, "lead", &Vec::from_iter(options))?;
         self.watch(&mut started, request.wait + Duration::from_secs(1), work)?;
-        if started.child.end_within(Duration::ZERO)?.is_none() {
-            started.child.terminate()?;
-        }
-        let status = started.child.end(PATIENCE)?;
-        if status.signal() != Some(TERM) && status.code() != Some(128 + TERM) {
+        if let Some(status) = terminate(&mut started.child)? {
             self.report(order, &started.wish, status)?;
         }
         self.await_helpers(&started.child)
@@ -489,6 +490,15 @@ fn ask(child: &mut Child, limit: Duration) -> io::Result<Option<i32>> {
     Ok(None)
 }
 
+/// Sends SIGTERM to a child that still runs, and waits for its end. `None`: the signal has ended it.
+fn terminate(child: &mut Child) -> io::Result<Option<ExitStatus>> {
+    if child.end_within(Duration::ZERO)?.is_none() {
+        child.terminate()?;
+    }
+    let status = child.end(PATIENCE)?;
+    Ok(Some(status).filter(|it| it.signal() != Some(TERM) && it.code() != Some(128 + TERM)))
+}
+
 /// Kills the child. Returns false if it had ended by itself.
 fn kill(child: &mut Child) -> io::Result<bool> {
     Ok(child.end_within(Duration::ZERO)?.is_none() && child.kill().is_ok())
@@ -502,3 +512,6 @@ fn open(pid: i32) -> Option<OwnedFd> {
 fn has_ended(pidfd: &OwnedFd) -> io::Result<bool> {
     Ok(poll(&mut [PollFd::new(pidfd, PollFlags::IN)], Some(&Timespec::default()))? > 0)
 }
+
+#[cfg(test)]
+mod tests;
