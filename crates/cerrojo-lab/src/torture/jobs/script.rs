@@ -36,6 +36,9 @@ const TERM: i32 = Signal::TERM.as_raw();
 /// How often the work is asked whether it still runs.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
+/// An older fault is no reason for a runner to still wait for the store.
+const RECOVERS_WITHIN: Duration = Duration::from_secs(10);
+
 pub(super) struct Script<'a> {
     world: &'a World<'a>,
     program: &'a Path,
@@ -165,11 +168,19 @@ impl<'a> Script<'a> {
             return self.await_helpers(&started.child);
         }
         let (at, asked) = (Instant::now(), (started.wish.since, started.offset));
+        // Work that started later would run unwatched. Once it has run, the runner's earlier waits are over.
+        let (limit, old_lines) = match leases.is_empty() {
+            true => (latest_start.remaining(), 0),
+            false => (PATIENCE, self.said()?.lines().count()),
+        };
         started.child.hang_up();
-        // Work that started later would run unwatched.
-        let limit = if leases.is_empty() { latest_start.remaining() } else { PATIENCE };
-        let Some(status) = self.end_of_runner(&mut started, limit)? else {
-            return self.await_helpers(&started.child);
+        let status = match started.child.end(limit) {
+            Err(hang) if hang.kind() == io::ErrorKind::TimedOut => {
+                let said = self.said()?;
+                let notice = said.lines().skip(old_lines).find(|it| is_wait_for_hold(it));
+                return self.give_up(order, started, notice.ok_or(hang)?);
+            }
+            ended => ended?,
         };
         self.report(order, &started.wish, status)?;
         if status.success() && leases.is_empty() {
@@ -181,32 +192,30 @@ impl<'a> Script<'a> {
             let mut all = ended.map(|Sure { name, owner, .. }| LetGo { name, owner, asked, at });
             return all.try_for_each(|lease| lease.check(&self.notes));
         };
-        match self
-            .complaint()?
-            .filter(|it| it.contains(r#"{"warning""#) && it.contains("--hold-at-least"))
-        {
-            Some(warning) => self.notes.setback(&started.wish, Told::Lost, &warning),
+        match warning_of_hold(&self.said()?) {
+            Some((told, warning)) => self.notes.setback(&started.wish, told, warning),
             None => self.rely_on_hold(leases, length),
         }
     }
 
     /// With `--hold-at-least`, a runner waits for the store while its lease is valid, and a distant ZooKeeper may never answer in
-    /// time. After `limit` the script gives up, which a fault has to excuse. `None`: its SIGTERM has ended the runner.
-    fn end_of_runner(
-        &self,
-        started: &mut Started,
-        limit: Duration,
-    ) -> io::Result<Option<ExitStatus>> {
-        let error = match started.child.end(limit) {
-            Err(error) if error.kind() == io::ErrorKind::TimedOut => error,
-            ended => return ended.map(Some),
-        };
-        // A warning may have followed the notice.
-        let said = fs::read_to_string(self.errors())?;
-        let is_for_hold = |it: &&str| it.contains(r#"{"waiting""#) && it.contains("` has to ");
-        let notice = said.lines().find(is_for_hold).ok_or(error)?;
-        self.notes.setback(&started.wish, Told::Failed, notice)?;
-        terminate(&mut started.child)
+    /// time. The script then ends the runner, and does not rely on the hold.
+    fn give_up(&self, order: &Order, mut started: Started, notice: &str) -> io::Result<()> {
+        let lately = Wish { since: Instant::now() - RECOVERS_WITHIN, ..started.wish.clone() };
+        self.notes.setback(&lately, Told::Failed, notice)?;
+        self.terminate(order, &mut started)
+    }
+
+    /// Sends SIGTERM to a command that still runs, and waits for its end.
+    fn terminate(&self, order: &Order, started: &mut Started) -> io::Result<()> {
+        if started.child.end_within(Duration::ZERO)?.is_none() {
+            started.child.terminate()?;
+        }
+        let status = started.child.end(PATIENCE)?;
+        if status.signal() != Some(TERM) && status.code() != Some(128 + TERM) {
+            self.report(order, &started.wish, status)?;
+        }
+        self.await_helpers(&started.child)
     }
 
     /// After a success with `--hold-at-least`, nobody else gets the lock for so long after the grant.
@@ -227,10 +236,7 @@ impl<'a> Script<'a> {
         let options = ["--ttl".to_owned(), millis(request.ttl)].into_iter().chain(shell(work));
         let mut started = self.start(order, "lead", &Vec::from_iter(options))?;
         self.watch(&mut started, request.wait + Duration::from_secs(1), work)?;
-        if let Some(status) = terminate(&mut started.child)? {
-            self.report(order, &started.wish, status)?;
-        }
-        self.await_helpers(&started.child)
+        self.terminate(order, &mut started)
     }
 
     /// Waits for the work to start, and lets it run. While the work answers, it counts as sure of its locks. Returns the
@@ -412,7 +418,12 @@ impl<'a> Script<'a> {
 
     /// The last line of the last command's standard error.
     fn complaint(&self) -> io::Result<Option<String>> {
-        Ok(fs::read_to_string(self.errors())?.lines().next_back().map(str::to_owned))
+        Ok(self.said()?.lines().next_back().map(str::to_owned))
+    }
+
+    /// The last command's standard error.
+    fn said(&self) -> io::Result<String> {
+        fs::read_to_string(self.errors())
     }
 
     fn errors(&self) -> PathBuf {
@@ -490,13 +501,17 @@ fn ask(child: &mut Child, limit: Duration) -> io::Result<Option<i32>> {
     Ok(None)
 }
 
-/// Sends SIGTERM to a child that still runs, and waits for its end. `None`: the signal has ended it.
-fn terminate(child: &mut Child) -> io::Result<Option<ExitStatus>> {
-    if child.end_within(Duration::ZERO)?.is_none() {
-        child.terminate()?;
-    }
-    let status = child.end(PATIENCE)?;
-    Ok(Some(status).filter(|it| it.signal() != Some(TERM) && it.code() != Some(128 + TERM)))
+/// Whether the runner says in this line that it waits for the store because of `--hold-at-least`.
+fn is_wait_for_hold(line: &str) -> bool {
+    line.contains(r#"{"waiting""#) && line.contains("` has to ")
+}
+
+/// The runner's warning that a lock may be free early. It counts as a loss, unless another warning follows: then the store has
+/// not answered up to the end, and the lease may be whole.
+fn warning_of_hold(said: &str) -> Option<(Told, &str)> {
+    let warnings = said.lines().rev().filter(|line| line.contains(r#"{"warning""#));
+    let (later, warning) = warnings.enumerate().find(|(_, it)| it.contains("--hold-at-least"))?;
+    Some((if later == 0 { Told::Lost } else { Told::Failed }, warning))
 }
 
 /// Kills the child. Returns false if it had ended by itself.
