@@ -18,6 +18,9 @@ use crate::{
 /// a lock on Redis for the rest of the run.
 const JUMP_NS_MAX: i64 = 4_000_000_000;
 
+/// How long an old leader of etcd serves after it has woken. Its own requests time out after 6 s.
+const OLD_LEADER_LIFE: Duration = Duration::from_secs(1);
+
 type Fault = Drawn<ServerFault>;
 
 /// Any fault but a restore, which also needs the clients.
@@ -33,10 +36,11 @@ pub(super) fn force(stage: &Stage, site: &Site, fault: &Fault) -> io::Result<()>
     if fault.kind == ServerFault::Clock {
         return move_clock(stage, site, server, fault);
     }
-    let open = stage.fault(kind.to_string(), &[name]);
+    let open = stage.fault(kind.to_string(), &[&name]);
+    let is_stop = fault.kind == ServerFault::Stop;
+    let leader_at_stop = if is_stop { servers.leader()? } else { None };
     // Where a server leads, its stop causes an election, which ends connections.
-    let only_stalls = fault.kind == ServerFault::Stop && servers.leader()?.is_none();
-    let open = if only_stalls { open.stalling() } else { open };
+    let open = if is_stop && leader_at_stop.is_none() { open.stalling() } else { open };
     match fault.kind {
         ServerFault::Stop => during(fault, servers.freeze(server), || thaw(stage, site, server)),
         ServerFault::Kill => during(fault, servers.kill(server), || servers.restart(server)),
@@ -46,7 +50,11 @@ pub(super) fn force(stage: &Stage, site: &Site, fault: &Fault) -> io::Result<()>
         _ => servers.restart(server),
     }?;
     servers.await_ready()?;
-    open.end()
+    open.end()?;
+    if site.is_etcd() && leader_at_stop == Some(server) && servers.leader()? != Some(server) {
+        kill_old_leader(stage, servers, server, &name)?;
+    }
+    Ok(())
 }
 
 fn during(
@@ -67,6 +75,22 @@ fn thaw(stage: &Stage, site: &Site, server: usize) -> io::Result<()> {
     servers.thaw(server)?;
     servers.await_ready()?;
     open.map_or(Ok(()), OpenFault::end)
+}
+
+/// The same bug: the old leader sends 16 revocations at a time. If those are dropped, it sends the next when they have timed out.
+/// An excuse for all that time would cover much of the run.
+fn kill_old_leader(
+    stage: &Stage,
+    servers: &dyn Servers,
+    server: usize,
+    name: &str,
+) -> io::Result<()> {
+    sleep(OLD_LEADER_LIFE)?;
+    let open = stage.fault("the old leader is killed", &[name]);
+    servers.kill(server)?;
+    servers.restart(server)?;
+    servers.await_ready()?;
+    open.end()
 }
 
 fn way(fault: &Fault) -> Way {
