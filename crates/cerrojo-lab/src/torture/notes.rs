@@ -128,11 +128,27 @@ impl LetGo {
     pub(super) fn check(&self, notes: &Notes) -> io::Result<()> {
         let (since, offset) = self.asked;
         let events = notes.read::<Event>(offset, &format!("\"name\":\"{}\"", self.name))?;
-        if events.iter().any(|event| self.is_settled_by(event, &notes.client)) {
+        if self.is_settled(&events, &notes.client) {
             return Ok(());
         }
         let wish = Wish { since, ..Wish::new(&[&self.name], Share::Exclusive) };
         notes.setback(&wish, Told::Failed, "it let go of its lease, and no release was sent")
+    }
+
+    fn is_settled(&self, events: &[Event], client: &str) -> bool {
+        events.iter().any(|event| self.is_settled_by(event, client))
+            || self.had_run_out(events, client)
+    }
+
+    /// A process that has stood still may get the order before it notices that its lease has run out.
+    fn had_run_out(&self, events: &[Event], client: &str) -> bool {
+        let ends = events.iter().filter_map(|event| match event {
+            Event::Sure(it) if it.owner == self.owner && it.client != client => {
+                Some(it.until_ns.unwrap_or(u64::MAX))
+            }
+            _ => None,
+        });
+        ends.max().is_some_and(|end_ns| end_ns < self.at.as_nanos())
     }
 
     /// A lease that was lost before may be left to others who know its owner id.
@@ -147,5 +163,31 @@ impl LetGo {
             }
             _ => false,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Sure;
+
+    /// Whether a lease needs no release. Its process had these beliefs, and its user let go at 100 ns.
+    fn is_settled(ends_ns: &[Option<u64>]) -> bool {
+        let (name, owner) = ("a".to_owned(), "d607".to_owned());
+        let sure = |&until_ns| {
+            let (client, name, owner) = ("user/1".to_owned(), name.clone(), owner.clone());
+            Event::Sure(Sure { at_ns: 0, client, name, owner, until_ns })
+        };
+        let events = Vec::from_iter(ends_ns.iter().map(sure));
+        let (asked, at) = ((Instant::from_nanos(0), 0), Instant::from_nanos(100));
+        LetGo { name, owner, asked, at }.is_settled(&events, "user")
+    }
+
+    #[test]
+    fn only_a_lease_that_had_run_out_needs_no_release() {
+        assert!(is_settled(&[Some(50), Some(99)]));
+        assert!(!is_settled(&[Some(50), Some(101)]));
+        assert!(!is_settled(&[Some(50), None]));
+        assert!(!is_settled(&[]));
     }
 }
