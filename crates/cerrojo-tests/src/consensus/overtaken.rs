@@ -121,6 +121,39 @@ pub async fn a_repeated_request_that_arrives_after_the_release_makes_no_entry<S:
     Ok(())
 }
 
+/// This many bytes prove that the request for the entry was sent. The driver's pings add up to less.
+const ENTRY: u64 = 100;
+
+/// A runtime that ends drops its acquire, gives it back, and the process exits. For a store whose sessions each have a connection:
+/// only that of the lock's session is slow.
+// Proves: unknown-outcome
+pub async fn the_give_back_of_a_dropped_acquire_does_not_overtake_it<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (slow, front) = (Proxy::start(site.ports()[0])?, Proxy::start(site.ports()[0])?);
+    let store = S::connect(&site.url_at(&[front.port()], "")).await?;
+    let locks = Locker::new(store.clone());
+    front.lead_to(slow.port())?;
+    let _beside = locks.acquire("beside").ttl(ttl(ENDLESS_MS)).await?;
+    // The request needs no second try once the lock's folder exists.
+    held(&locks, ENDLESS_MS).await?.release().await?;
+    front.lead_to(site.ports()[0])?;
+    slow.delay(Direction::ToServer, Duration::from_millis(500))?;
+    let (sent, request) = (slow.counts()?.to_server.arrived, Request::new(name(), ttl(ENDLESS_MS)));
+    let asking = tokio::spawn({
+        let (store, request) = (store.clone(), request.clone());
+        async move { store.acquire(&request).await.map(drop) }
+    });
+    let late = slow.await_counts(LONG, move |now| now.to_server.arrived > sent + ENTRY)?;
+    asking.abort();
+    drop(asking.await);
+    let given = kind(store.give_back(request.name(), request.owner()).await);
+    assert!(matches!(given, None | Some(ErrorKind::Lost)), "{given:?}");
+    assert!(slow.counts()?.to_server.passed >= late.to_server.arrived, "it has not arrived yet");
+    assert_eq!(site.queue(NAME)?.len(), 0);
+    Ok(())
+}
+
 /// The holder releases between the break's read and its write.
 // Proves: breaking
 pub async fn a_break_means_who_held_the_lock_when_it_was_asked_for<S: Store>(

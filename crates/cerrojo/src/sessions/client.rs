@@ -162,6 +162,11 @@ impl<S: SessionStore> Client<S> {
     pub(super) fn mark_uncertain(&self, live: Arc<LiveSession<S::Session>>, request: &Request) {
         let end = Instant::now() + live.session.ttl().get();
         live.remove_at(all_of(request), end);
+        self.remember(live, request);
+    }
+
+    /// Makes the owner's next attempt, or its `give_back`, go to this session first.
+    fn remember(&self, live: Arc<LiveSession<S::Session>>, request: &Request) {
         let mut uncertain = self.uncertain.lock();
         let sessions = &mut uncertain.entry(OwnerKey::of(request)).or_default().sessions;
         if !sessions.iter().any(|known| Arc::ptr_eq(known, &live)) {
@@ -188,12 +193,31 @@ impl<S: SessionStore> Client<S> {
     ) -> Result<Option<T>> {
         // In case this future is dropped: the session may live on.
         let guard = live.removal_guard(all_of(request));
+        let mut step = StepUnderWay { client: self, live, request: Some(request) };
         let done = work.await;
+        step.request = None;
         guard.disarm();
         if done.as_ref().is_err_and(|error| error.kind() != ErrorKind::Lost) {
             self.mark_uncertain(live.session(), request);
         }
         live.unless_ended(done)
+    }
+}
+
+/// A step that is dropped has an unknown outcome. Its runtime has ended, and the process exits after `give_back`. In another session
+/// that call could overtake the step's request, and miss its entry.
+struct StepUnderWay<'a, S: SessionStore> {
+    client: &'a Client<S>,
+    live: &'a SlotOf<S>,
+    /// `None` once the step has ended.
+    request: Option<&'a Request>,
+}
+
+impl<S: SessionStore> Drop for StepUnderWay<'_, S> {
+    fn drop(&mut self) {
+        if let Some(request) = self.request {
+            self.client.remember(self.live.session(), request);
+        }
     }
 }
 
