@@ -128,19 +128,18 @@ impl LetGo {
     pub(super) fn check(&self, notes: &Notes) -> io::Result<()> {
         let (since, offset) = self.asked;
         let events = notes.read::<Event>(offset, &format!("\"name\":\"{}\"", self.name))?;
-        if self.is_settled(&events, &notes.client) {
+        if events.iter().any(|event| self.is_settled_by(event, &notes.client)) {
             return Ok(());
         }
         let wish = Wish { since, ..Wish::new(&[&self.name], Share::Exclusive) };
+        if self.had_run_out(&events, &notes.client) {
+            return notes.setback(&wish, Told::Lost, "its lease had run out when it let go");
+        }
         notes.setback(&wish, Told::Failed, "it let go of its lease, and no release was sent")
     }
 
-    fn is_settled(&self, events: &[Event], client: &str) -> bool {
-        events.iter().any(|event| self.is_settled_by(event, client))
-            || self.had_run_out(events, client)
-    }
-
-    /// A process that has stood still may get the order before it notices that its lease has run out.
+    /// A process that has stood still may get the order before it notices that its lease has run out. It then sends nothing, and
+    /// the judge needs a reason for the loss.
     fn had_run_out(&self, events: &[Event], client: &str) -> bool {
         let ends = events.iter().filter_map(|event| match event {
             Event::Sure(it) if it.owner == self.owner && it.client != client => {
@@ -171,8 +170,8 @@ mod tests {
     use super::*;
     use crate::history::Sure;
 
-    /// Whether a lease needs no release. Its process had these beliefs, and its user let go at 100 ns.
-    fn is_settled(ends_ns: &[Option<u64>]) -> bool {
+    /// The lease's process had these beliefs, and its user let go at 100 ns.
+    fn had_run_out(ends_ns: &[Option<u64>]) -> bool {
         let (name, owner) = ("a".to_owned(), "d607".to_owned());
         let sure = |&until_ns| {
             let (client, name, owner) = ("user/1".to_owned(), name.clone(), owner.clone());
@@ -180,14 +179,14 @@ mod tests {
         };
         let events = Vec::from_iter(ends_ns.iter().map(sure));
         let (asked, at) = ((Instant::from_nanos(0), 0), Instant::from_nanos(100));
-        LetGo { name, owner, asked, at }.is_settled(&events, "user")
+        LetGo { name, owner, asked, at }.had_run_out(&events, "user")
     }
 
     #[test]
-    fn only_a_lease_that_had_run_out_needs_no_release() {
-        assert!(is_settled(&[Some(50), Some(99)]));
-        assert!(!is_settled(&[Some(50), Some(101)]));
-        assert!(!is_settled(&[Some(50), None]));
-        assert!(!is_settled(&[]));
+    fn a_lease_has_run_out_when_its_last_belief_has_ended() {
+        assert!(had_run_out(&[Some(50), Some(99)]));
+        assert!(!had_run_out(&[Some(50), Some(101)]));
+        assert!(!had_run_out(&[Some(50), None]));
+        assert!(!had_run_out(&[]));
     }
 }
