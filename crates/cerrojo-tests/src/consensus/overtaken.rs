@@ -1,6 +1,6 @@
 //! Requests that arrive after they were given up, asked again by another connection, and answered.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use cerrojo::{
     Break, ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, clock,
@@ -123,34 +123,86 @@ pub async fn a_repeated_request_that_arrives_after_the_release_makes_no_entry<S:
 
 /// This many bytes prove that the request for the entry was sent. The driver's pings add up to less.
 const ENTRY: u64 = 100;
+/// The bytes of the answer to one ping.
+const PING: u64 = 20;
 
-/// A runtime that ends drops its acquire, gives it back, and the process exits. For a store whose sessions each have a connection:
-/// only that of the lock's session is slow.
+/// A client of a store whose sessions each have a connection. Only that of the lock's session leads through `proxy`.
+struct OwnRoute<S: Store> {
+    store: S::Backend,
+    proxy: Proxy,
+    front: Proxy,
+    _beside: FencedGuard,
+}
+
+impl<S: Store> OwnRoute<S> {
+    async fn start(site: &Site<S>) -> Outcome<Self> {
+        let server = site.ports()[0];
+        let (proxy, front) = (Proxy::start(server)?, Proxy::start(server)?);
+        let store = S::connect(&site.url_at(&[front.port()], "call_limit_ms=4000")).await?;
+        let locks = Locker::new(store.clone());
+        front.lead_to(proxy.port())?;
+        let beside = locks.acquire("beside").ttl(ttl(ENDLESS_MS)).await?;
+        // A request needs no second try once the lock's folder exists.
+        held(&locks, ENDLESS_MS).await?.release().await?;
+        front.lead_to(server)?;
+        Ok(Self { store, proxy, front, _beside: beside })
+    }
+
+    /// Drops an acquire, as a runtime that ends does. Its read has passed, and the proxy holds its request for the entry.
+    async fn dropped_acquire(&self) -> Outcome<Request> {
+        self.proxy.hold(Direction::ToClient)?;
+        let answered = self.proxy.counts()?.to_client.arrived;
+        let request = Request::new(name(), ttl(ENDLESS_MS));
+        let asking = tokio::spawn({
+            let (store, request) = (self.store.clone(), request.clone());
+            async move { store.acquire(&request).await.map(drop) }
+        });
+        let read =
+            self.proxy.await_counts(LONG, move |now| now.to_client.arrived > answered + PING)?;
+        self.proxy.hold(Direction::ToServer)?;
+        self.proxy.flow(Direction::ToClient)?;
+        let sent = read.to_server.arrived;
+        self.proxy.await_counts(LONG, move |now| now.to_server.arrived > sent + ENTRY)?;
+        asking.abort();
+        assert!(asking.await.is_err(), "the acquire has ended by itself");
+        Ok(request)
+    }
+}
+
+/// The process exits after the give-back, so nothing may be left for later.
 // Proves: unknown-outcome
 pub async fn the_give_back_of_a_dropped_acquire_does_not_overtake_it<S: Store>(
     site: Site<S>,
 ) -> Outcome {
-    let (slow, front) = (Proxy::start(site.ports()[0])?, Proxy::start(site.ports()[0])?);
-    let store = S::connect(&site.url_at(&[front.port()], "")).await?;
-    let locks = Locker::new(store.clone());
-    front.lead_to(slow.port())?;
-    let _beside = locks.acquire("beside").ttl(ttl(ENDLESS_MS)).await?;
-    // The request needs no second try once the lock's folder exists.
-    held(&locks, ENDLESS_MS).await?.release().await?;
-    front.lead_to(site.ports()[0])?;
-    slow.delay(Direction::ToServer, Duration::from_millis(500))?;
-    let (sent, request) = (slow.counts()?.to_server.arrived, Request::new(name(), ttl(ENDLESS_MS)));
-    let asking = tokio::spawn({
-        let (store, request) = (store.clone(), request.clone());
-        async move { store.acquire(&request).await.map(drop) }
-    });
-    let late = slow.await_counts(LONG, move |now| now.to_server.arrived > sent + ENTRY)?;
-    asking.abort();
-    drop(asking.await);
-    let given = kind(store.give_back(request.name(), request.owner()).await);
+    let route = OwnRoute::start(&site).await?;
+    let request = route.dropped_acquire().await?;
+    let mut giving = pin!(route.store.give_back(request.name(), request.owner()));
+    let early = clock::within(Duration::from_secs(1), &mut giving).await;
+    assert!(early.is_err(), "{early:?} before the request has arrived");
+    route.proxy.heal()?;
+    let given = kind(giving.await);
     assert!(matches!(given, None | Some(ErrorKind::Lost)), "{given:?}");
-    assert!(slow.counts()?.to_server.passed >= late.to_server.arrived, "it has not arrived yet");
     assert_eq!(site.queue(NAME)?.len(), 0);
+    Ok(())
+}
+
+// Proves: unknown-outcome
+pub async fn a_dropped_acquire_is_given_back_though_its_session_hangs<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let route = OwnRoute::start(&site).await?;
+    let request = route.dropped_acquire().await?;
+    // A new connection of the session hangs too.
+    route.front.lead_to(route.proxy.port())?;
+    route.proxy.hold(Direction::ToClient)?;
+    route.proxy.flow(Direction::ToServer)?;
+    site.until_queued(1).await?;
+    tokio::select! {
+        given = route.store.give_back(request.name(), request.owner()) => {
+            assert_eq!(site.queue(NAME)?.len(), 0, "{given:?}");
+        }
+        gone = site.until_queued(0) => gone?,
+    }
     Ok(())
 }
 

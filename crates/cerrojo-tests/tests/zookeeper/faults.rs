@@ -19,6 +19,7 @@ fn owners(sites: &Sites) -> Vec<Trial> {
         renewals::a_release_finds_a_lock_that_has_outlived_its_first_session,
         renewals::what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off,
         overtaken::the_give_back_of_a_dropped_acquire_does_not_overtake_it,
+        overtaken::a_dropped_acquire_is_given_back_though_its_session_hangs,
         overtaken::a_break_means_who_held_the_lock_when_it_was_asked_for,
         overtaken::a_release_goes_on_when_the_reply_to_its_mark_is_lost,
     ]

@@ -1,6 +1,6 @@
 //! A store with sessions as a backend.
 
-use std::{sync::Arc, time::Duration};
+use std::{future, sync::Arc, time::Duration};
 
 use tokio::sync::Semaphore;
 
@@ -23,6 +23,8 @@ use crate::{
 
 /// How long `close` waits for unused sessions to end.
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
+/// After this time a `give_back` also tries outside the sessions that the owner has used. Their connections may hang.
+const SESSION_SLOW: Duration = Duration::from_millis(700);
 /// How many entries of waiters change their session at a time.
 const MOVING_MAX: usize = 32;
 /// An acquire whose entry has disappeared starts again until its deadline. After `TRIES_MAX` attempts it pauses this
@@ -108,7 +110,18 @@ impl<S: SessionStore> Backend for Sessions<S> {
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         let sessions = self.client.take_uncertain(&OwnerKey::new(name, owner)).sessions;
-        let was_there = remove_from_all(&sessions, name, owner).await?;
+        let mut is_released = false;
+        let beside = async {
+            clock::sleep(SESSION_SLOW).await;
+            is_released = Box::pin(self.release(name, owner)).await.is_ok();
+            future::pending().await
+        };
+        // Only a session's own answer says that no request of it can still arrive.
+        let was_there = tokio::select! {
+            biased;
+            removed = remove_from_all(&sessions, name, owner) => removed?,
+            never = beside => never,
+        } || is_released;
         if !was_there && sessions.iter().all(|live| live.has_ended()) {
             return self.release(name, owner).await;
         }

@@ -193,7 +193,8 @@ impl<S: SessionStore> Client<S> {
     ) -> Result<Option<T>> {
         // In case this future is dropped: the session may live on.
         let guard = live.removal_guard(all_of(request));
-        let mut step = StepUnderWay { client: self, live, request: Some(request) };
+        let given_back = Some(request).filter(|it| !it.is_owner_shared());
+        let mut step = StepUnderWay { client: self, live, request: given_back };
         let done = work.await;
         step.request = None;
         guard.disarm();
@@ -209,7 +210,7 @@ impl<S: SessionStore> Client<S> {
 struct StepUnderWay<'a, S: SessionStore> {
     client: &'a Client<S>,
     live: &'a SlotOf<S>,
-    /// `None` once the step has ended.
+    /// `None` once the step has ended, and for a shared owner, which nobody gives back.
     request: Option<&'a Request>,
 }
 
