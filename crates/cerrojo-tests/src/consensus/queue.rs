@@ -65,6 +65,12 @@ async fn busy<S: Store>(url: &str) -> Outcome<(Locker<S::Backend>, FencedGuard)>
     Ok((locks, held))
 }
 
+/// Releases the lock of [`busy`]. The waiter's entry can end with its session before the client has reconnected, so the first try may fail.
+async fn let_go<S: Store>(site: &Site<S>, beside: FencedGuard) -> Outcome {
+    drop(beside);
+    until("the release of the other lock", async || Ok(site.queue("beside")?.is_empty())).await
+}
+
 /// The entry is removed even if the waiter has no connection at its deadline. The other waiters keep their order.
 // Proves: arrival-order, clean-up
 pub async fn a_waiter_whose_time_is_up_leaves_nothing<S: Store>(site: Site<S>) -> Outcome {
@@ -79,7 +85,7 @@ pub async fn a_waiter_whose_time_is_up_leaves_nothing<S: Store>(site: Site<S>) -
         clients.cut_if(is_cut)?;
         middle.await?.unwrap_err();
         let _route = clients.moves_up(&site).await?;
-        beside.release().await?;
+        let_go(&site, beside).await?;
     }
     Ok(())
 }
@@ -98,7 +104,7 @@ pub async fn a_waiter_that_is_cancelled_leaves_nothing<S: Store>(site: Site<S>) 
         until("its last request is on its route", async || Ok(clients.route.sent()? > before))
             .await?;
         let _route = clients.moves_up(&site).await?;
-        beside.release().await?;
+        let_go(&site, beside).await?;
     }
     Ok(())
 }
