@@ -72,6 +72,13 @@ async fn aged(builder: RedisBuilder) -> Result<Fleet, Failed> {
     Ok(fleet)
 }
 
+/// Waits until the client is connected to each node, and has read its mark. A grant alone does not wait for the slowest.
+async fn reach_all(fleet: &Fleet, locks: &Locks) -> Outcome {
+    let guard = locks.acquire("b").ttl(ttl(3_000)).wait(LONG).await?;
+    fleet.held_everywhere("b", &guard).await?;
+    Ok(guard.release().await?)
+}
+
 /// A has the lock at nodes 0 and 1; node 1 has forgotten it, and node 2 is there again.
 async fn forgotten(fleet: &Fleet, options: &str) -> Result<(ApproximateGuard, Locks), Failed> {
     let (locks, others) =
@@ -299,11 +306,11 @@ async fn promoted_meanwhile() -> Outcome {
     let builder = RedisServer::builder().option("appendonly", "yes");
     let fleet = aged(builder.option("appendfsync", "always")).await?;
     let locks = connect(&fleet.url(GRACE)).await?;
-    locks.acquire("b").wait(LONG).await?.release().await?;
+    reach_all(&fleet, &locks).await?;
     let before = fleet.nodes[1].server.info("run_id")?;
     promote(&fleet.nodes[1])?;
     fleet.nodes[1].proxy.cut()?;
-    locks.acquire("b").wait(LONG).await?.release().await?;
+    reach_all(&fleet, &locks).await?;
     assert_eq!(fleet.nodes[1].server.info("run_id")?, before);
     abstains(&fleet, &locks).await
 }
@@ -323,11 +330,11 @@ async fn promoted_long_ago() -> Outcome {
 async fn flushed() -> Outcome {
     let fleet = aged(RedisServer::builder()).await?;
     let locks = connect(&fleet.url(GRACE)).await?;
-    locks.acquire("b").wait(LONG).await?.release().await?;
+    reach_all(&fleet, &locks).await?;
     fleet.nodes[1].server.command(&["FLUSHALL"])?;
     // The mark is checked on the next connection.
     fleet.nodes[1].proxy.cut()?;
-    locks.acquire("b").wait(LONG).await?.release().await?;
+    reach_all(&fleet, &locks).await?;
     abstains(&fleet, &locks).await
 }
 
