@@ -1,6 +1,7 @@
 //! Faults of etcd's servers, of clients and of the network: the shared tests of `cerrojo_tests::consensus`, and etcd's
 //! own.
 
+mod expired;
 mod full;
 mod given_up;
 pub(crate) mod site;
@@ -24,6 +25,7 @@ pub(crate) fn group() -> Group {
         overtaken::a_repeated_request_that_arrives_after_the_release_makes_no_entry,
     ]);
     all.extend(users::tests(&sites));
+    all.extend(expired::tests(&sites));
     all.extend(full::tests(&sites));
     all.extend(given_up::tests(&sites));
     all.extend(writes::tests(&sites));

@@ -69,9 +69,24 @@ async fn which_ends_later<S: Session>(held: &HeldEntry<S::Entry>, other: &S) -> 
     })
 }
 
-/// Moves the owner's lock to this session, unless its current session may end later.
+/// Sends a heartbeat if half of a new session's TTL has passed. `Lost`: the session may have expired.
+///
+/// etcd accepts a move to an expired lease until it revokes that lease, and the lock would end with it.
+async fn refresh<S: Session>(session: &S, opened: Instant) -> Result<()> {
+    let ttl = session.ttl().get();
+    if Instant::now().since(opened) < ttl / 2 {
+        return Ok(());
+    }
+    let heartbeat = session.beat().await?;
+    match Instant::now().since(heartbeat) < ttl {
+        true => Ok(()),
+        false => Err(Error::new(ErrorKind::Lost, "a heartbeat took longer than the session's TTL")),
+    }
+}
+
+/// Moves the owner's lock to this new session, unless its current session may end later.
 async fn move_to<S: Session>(
-    session: &S,
+    (session, opened): (&S, Instant),
     name: &LockName,
     owner: OwnerId,
 ) -> Result<Moved<S::Entry>> {
@@ -84,6 +99,7 @@ async fn move_to<S: Session>(
         }
         Later::Unknown => return Ok(Moved::Shorter(held.ttl)),
     }
+    refresh(session, opened).await?;
     // The move needs a heartbeat: the keeper relies on a whole TTL from its last one, which may be later than the start
     // of this session.
     let (taken, heartbeat) = tokio::join!(session.take(&mut held.entry), session.beat());
@@ -175,7 +191,7 @@ impl<S: SessionStore> Client<S> {
             let begun = Instant::now();
             let open = || self.store.open(wanted, SessionEnd::Ttl);
             let alone = self.insist(open, |error| self.lacks_sessions(error)).await?;
-            let moved = match move_to(&alone, name, owner).await {
+            let moved = match move_to((&alone, begun), name, owner).await {
                 // The session has ended, not the lock: it took longer than its TTL.
                 Err(error) if error.kind() == ErrorKind::Lost => {
                     ended += 1;

@@ -77,6 +77,19 @@ async fn a_resume_moves_no_lock_into_a_session_that_is_being_closed() {
     }
 }
 
+// Proves: detached-lease
+#[tokio::test(start_paused = true)]
+async fn a_slow_renewal_sends_its_move_only_within_a_ttl_of_a_heartbeat() {
+    for (heartbeat_secs, takes) in [(1, 1), (10, 0)] {
+        let script = Script::default();
+        let (locks, others) = (shared(&script), shared(&script));
+        let kept = granted(&locks, "a", secs(10)).await;
+        script.answer_late(Duration::from_secs(6), Duration::from_secs(heartbeat_secs));
+        let renewed = others.renew(&name("a"), kept.owner(), secs(10)).await;
+        assert_eq!((script.takes(), renewed.is_ok()), (takes, takes > 0));
+    }
+}
+
 /// Renews at each third of the TTL, as the keeper does.
 async fn keep(kept: &mut [Leased; 1], length: Duration) {
     let pause = kept[0].ttl().get() / 3;

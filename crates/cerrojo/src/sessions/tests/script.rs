@@ -37,6 +37,10 @@ struct State {
     last: u64,
     opened: usize,
     beats: usize,
+    /// How many moves were sent.
+    takes: usize,
+    /// How long the answers to an opening and to a heartbeat take.
+    answers_after: (Duration, Duration),
     /// When each withdrawal was answered.
     withdrawals: Vec<Instant>,
     fails: bool,
@@ -125,6 +129,10 @@ impl Script {
         self.state().closes_late = true;
     }
 
+    pub(super) fn answer_late(&self, opening: Duration, heartbeat: Duration) {
+        self.state().answers_after = (opening, heartbeat);
+    }
+
     /// No lock is found by its owner id any more.
     pub(super) fn break_all(&self) {
         self.state().is_broken = true;
@@ -181,6 +189,10 @@ impl Script {
 
     pub(super) fn beats(&self) -> usize {
         self.state().beats
+    }
+
+    pub(super) fn takes(&self) -> usize {
+        self.state().takes
     }
 
     pub(super) fn withdrawals(&self) -> usize {
@@ -254,6 +266,13 @@ impl Script {
     }
 }
 
+/// Does not even yield for no time.
+async fn wait(length: Duration) {
+    if !length.is_zero() {
+        clock::sleep(length).await;
+    }
+}
+
 impl ScriptedSession {
     async fn ask(&self) -> Result<()> {
         self.script.ask().await?;
@@ -314,11 +333,13 @@ impl SessionStore for Script {
             return Err(Error::new(ErrorKind::Indeterminate, "the connection broke"));
         }
         let ttl = ttl.max(Ttl::secs(2).unwrap());
-        let mut state = self.state();
-        state.last += 1;
-        let id = state.last;
-        state.sessions.insert(id, ttl);
-        drop(state);
+        let id = {
+            let mut state = self.state();
+            state.last += 1;
+            let id = state.last;
+            state.sessions.insert(id, ttl);
+            id
+        };
         if end == SessionEnd::Ttl {
             let script = self.clone();
             tokio::spawn(async move {
@@ -326,6 +347,8 @@ impl SessionStore for Script {
                 script.end(id);
             });
         }
+        let (late, _) = self.state().answers_after;
+        wait(late).await;
         Ok(ScriptedSession { script: self.clone(), id, ttl })
     }
 
@@ -359,6 +382,8 @@ impl Session for ScriptedSession {
         let sent = Instant::now();
         self.ask().await?;
         self.script.state().beats += 1;
+        let (_, late) = self.script.state().answers_after;
+        wait(late).await;
         Ok(sent)
     }
 
@@ -475,6 +500,7 @@ impl Session for ScriptedSession {
     }
 
     async fn take(&self, entry: &mut u64) -> Result<bool> {
+        self.script.state().takes += 1;
         if self.script.state().only_adopts {
             return Ok(!self.script.state().is_broken);
         }
