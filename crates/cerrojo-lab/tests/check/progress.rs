@@ -428,6 +428,41 @@ fn only_the_acquire_of_a_program_that_ends_may_be_granted_after_its_clean_up() {
 }
 
 #[test]
+fn a_clean_up_through_lock_servers_may_overtake_a_dropped_acquire_without_a_fault() {
+    let dropped = || Script::default().call("a", Op::Acquire, [0, 1], Outcome::Unknown);
+    let cleaned = |outcome| dropped().call("a", Op::Abandon, [2, 4], outcome);
+    let seen = |script, ms| story(script).seen("a", [ms, ms + 500]);
+    assert_eq!(seen(cleaned(Outcome::Refused), 500).with_copies().broken(), []);
+    assert_eq!(seen(cleaned(Outcome::Refused), 500).broken(), [LeftTaken]);
+    assert_eq!(seen(cleaned(Outcome::Refused), 9000).with_copies().broken(), [LeftTaken]);
+    assert_eq!(seen(cleaned(Outcome::Ok), 500).with_copies().broken(), [LeftTaken]);
+    let alive = cleaned(Outcome::Refused).call("a", Op::BreakAtExpiry, [5, 6], Outcome::Refused);
+    assert_eq!(seen(alive, 500).with_copies().broken(), [LeftTaken]);
+}
+
+#[test]
+fn on_an_approximate_store_the_renewal_of_another_client_may_undo_a_release() {
+    let is_left = |script: Script, servers: &[&str], ms| {
+        story_on(servers, script).seen("a", [ms, ms + 1000]).broken().contains(&LeftTaken)
+    };
+    let (release, several) = (|it: Script| it.ok("a", Op::Release, [100, 300]), [SERVER, "second"]);
+    let renewed = |script: Script, by, ms| script.ok(by, Op::Renew, ms);
+    let undone = || renewed(release(held()), "x/a", [200, 400]);
+    assert!(!is_left(undone(), &several, 500));
+    assert!(!is_left(release(renewed(held(), "x/a", [50, 150])), &several, 500));
+    assert!(is_left(undone(), &several, 5000));
+    assert!(is_left(undone(), &[SERVER], 500));
+    assert!(is_left(undone().ok("x/a", Op::Release, [410, 420]), &several, 500));
+    assert!(is_left(renewed(release(held().token(1)), "x/a", [200, 400]).token(1), &several, 500));
+    assert!(is_left(renewed(release(held()), "a", [200, 400]), &several, 500));
+    assert!(is_left(renewed(release(held()), "x/b", [200, 400]), &several, 500));
+    assert!(is_left(renewed(release(held()), "x/a", [310, 400]), &several, 500));
+    assert!(is_left(release(renewed(held(), "x/a", [50, 90])), &several, 500));
+    let refused = release(held()).call("x/a", Op::Renew, [200, 400], Outcome::Refused);
+    assert!(is_left(refused, &several, 500));
+}
+
+#[test]
 fn a_copy_that_a_stopped_server_has_held_up_may_be_granted_after_the_release() {
     let released = || Script::default().grant("a", [100, 700]).ok("a", Op::Release, [710, 711]);
     let stopped = |story: Story, ms| story.delay(SERVER, ms, None);

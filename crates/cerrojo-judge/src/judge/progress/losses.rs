@@ -144,8 +144,7 @@ impl<'a> Losses<'a> {
         // An owner that has released may acquire again.
         let mut calls = calls.rsplit(|it| is_release(it, Outcome::Ok)).next()?;
         // Redlock shows the end of a majority of the nodes, and only some of them may have the longer lease.
-        let is_by_majority = troubles.has_several_servers
-            && calls.iter().filter_map(|it| it.success()).all(|answer| answer.token.is_none());
+        let is_by_majority = troubles.is_by_majority(calls);
         // A release with an unknown outcome may have reached one node. What is promised after that call's end still counts.
         let in_doubt = calls.iter().filter(|it| is_by_majority && is_release(it, Outcome::Unknown));
         if let Some(ended_ns) = in_doubt.map(|it| self.lock.deaths.window(it).1).max() {

@@ -33,7 +33,7 @@ pub(super) struct Hold<'a> {
     renewed_ns: Nanos,
     /// By when the owner's last acquire has arrived, if it ever does.
     arrived_ns: Nanos,
-    /// Whether the last acquire was dropped during a fault, without waiting for its time limit.
+    /// Whether the last acquire was dropped without waiting for its time limit, and a later request may overtake it.
     is_dropped: bool,
     /// By when all late copies of the owner's acquires have arrived.
     copied_ns: Option<Nanos>,
@@ -189,6 +189,7 @@ impl<'a, 'b> Owners<'a, 'b> {
                     hold.downgraded_ns.get_or_insert(during.1);
                 }
             }
+            (Op::Release, Outcome::Ok) if self.may_be_undone(place, call, during) => {}
             (Op::Release, Outcome::Ok) => self.end_at(place, during),
             (Op::Release, Outcome::Refused) => self.end_at(place.filter(knows), during),
             (Op::Abandon, Outcome::Refused) if self.may_overtake(place, call) => {}
@@ -225,9 +226,10 @@ impl<'a, 'b> Owners<'a, 'b> {
             hold.arrived_ns = late_ns.filter(|_| !is_granted).unwrap_or(during.1);
             hold.answered_ns = during.1;
             let has_no_error = call.answer.as_ref().is_some_and(|answer| answer.why.is_none());
-            hold.is_dropped = call.outcome() == Outcome::Unknown
-                && has_no_error
-                && self.troubles.over(client, (during.1, during.1)).is_some();
+            // Two lock servers do their requests in any order, even without a fault.
+            let is_unordered = self.troubles.bounds.sends_copies
+                || self.troubles.over(client, (during.1, during.1)).is_some();
+            hold.is_dropped = call.outcome() == Outcome::Unknown && has_no_error && is_unordered;
             let copied_ns = self.troubles.last_copy(call, self.lock.deaths.window(call));
             hold.copied_ns = hold.copied_ns.max(copied_ns);
             hold.is_refusal &= call.outcome() == Outcome::Refused;
@@ -274,6 +276,21 @@ impl<'a, 'b> Owners<'a, 'b> {
         };
         let hold = place.and_then(|place| self.all.get(place));
         hold.is_some_and(|hold| hold.is_dropped) && !self.lock.calls.iter().any(goes_on)
+    }
+
+    /// Whether another client has renewed the lease during this release. On Redlock, that puts it back on the nodes that lack it.
+    fn may_be_undone(&self, place: Option<usize>, release: &Call, during: Interval) -> bool {
+        let Some(hold) = place.and_then(|place| self.all.get(place)) else { return false };
+        let first = self.lock.calls.partition_point(|it| it.ask.at_ns < hold.asked_ns);
+        let mut since =
+            self.lock.calls.iter().skip(first).take_while(|it| it.ask.at_ns <= during.1);
+        since.any(|call| {
+            matches!(call.ask.op, Op::Renew | Op::Resume)
+                && call.owner() == release.owner()
+                && call.ask.client != release.ask.client
+                && call.success().is_some_and(|answer| answer.at_ns >= during.0)
+                && self.troubles.is_by_majority(&[call])
+        })
     }
 
     /// Ends a hold whose grant was never heard of. The clean-up of a known grant shows no end, since it may leave the lease to

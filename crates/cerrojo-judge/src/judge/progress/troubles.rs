@@ -32,7 +32,7 @@ pub(super) struct Troubles<'a> {
     pub(super) bounds: &'a Bounds,
     /// The faults and delays that hit all clients.
     of_servers: Intervals<Effect>,
-    pub(super) has_several_servers: bool,
+    has_several_servers: bool,
     by_client: BTreeMap<&'a str, Intervals<Effect>>,
     /// The faults by which the store loses leases.
     pub(super) losses: Intervals<()>,
@@ -113,6 +113,12 @@ impl<'a> Troubles<'a> {
                 || call.outcome() == Outcome::Unknown
                 || self.breaks(client, during));
         self.over(client, during).filter(|_| may_have_one)
+    }
+
+    /// Whether the calls of a lease show a store like Redlock, where a majority of the nodes has the lease.
+    pub(super) fn is_by_majority(&self, calls: &[&Call]) -> bool {
+        self.has_several_servers
+            && calls.iter().filter_map(|it| it.success()).all(|answer| answer.token.is_none())
     }
 
     /// Whether a server may have crashed in this time.
