@@ -69,18 +69,15 @@ async fn which_ends_later<S: Session>(held: &HeldEntry<S::Entry>, other: &S) -> 
     })
 }
 
-/// Sends a heartbeat if half of a new session's TTL has passed. `Lost`: the session may have expired.
+/// Makes sure that a quarter of a new session's TTL is left, by a heartbeat if need be. `Lost`: it may not be.
 ///
-/// etcd accepts a move to an expired lease until it revokes that lease, and the lock would end with it.
+/// etcd accepts a move to an expired lease until it revokes that lease, and the lock would end with it. An earlier heartbeat
+/// would cost round trips that a slow call needs for its time limit and its validity.
 async fn refresh<S: Session>(session: &S, opened: Instant) -> Result<()> {
-    let ttl = session.ttl().get();
-    if Instant::now().since(opened) < ttl / 2 {
-        return Ok(());
-    }
-    let heartbeat = session.beat().await?;
-    match Instant::now().since(heartbeat) < ttl {
+    let is_recent = |start| Instant::now().since(start) < session.ttl().get() / 4 * 3;
+    match is_recent(opened) || is_recent(session.beat().await?) {
         true => Ok(()),
-        false => Err(Error::new(ErrorKind::Lost, "a heartbeat took longer than the session's TTL")),
+        false => Err(Error::new(ErrorKind::Lost, "a heartbeat took most of the session's TTL")),
     }
 }
 

@@ -36,7 +36,7 @@ async fn a_slow_renewal_by_owner_id_moves_no_lock_into_a_lease_that_has_expired(
         tokio::time::sleep(Duration::from_millis(start_ms)).await;
         let renewal = far.renew(&name, guard.owner(), ttl(TTL_MS));
         let renewed = tokio::time::timeout(ROUND_TRIP * 4, renewal).await;
-        assert!(!matches!(renewed, Ok(Ok(_))), "the renewal was in time");
+        assert!(renewed.is_err(), "the renewal has ended before the sweep: {renewed:?}");
         assert_eq!(site.first(name.as_str())?.session, session);
         Ok(guard.release().await?)
     });

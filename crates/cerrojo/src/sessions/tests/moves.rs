@@ -79,14 +79,14 @@ async fn a_resume_moves_no_lock_into_a_session_that_is_being_closed() {
 
 // Proves: detached-lease
 #[tokio::test(start_paused = true)]
-async fn a_slow_renewal_sends_its_move_only_within_a_ttl_of_a_heartbeat() {
-    for (heartbeat_secs, takes) in [(1, 1), (10, 0)] {
+async fn a_slow_renewal_sends_its_move_only_while_a_quarter_of_the_ttl_is_left() {
+    for (opening, heartbeat, is_moved) in [(7, 8, true), (8, 1, true), (8, 8, false)] {
         let script = Script::default();
         let (locks, others) = (shared(&script), shared(&script));
         let kept = granted(&locks, "a", secs(10)).await;
-        script.answer_late(Duration::from_secs(6), Duration::from_secs(heartbeat_secs));
+        script.answer_late(Duration::from_secs(opening), Duration::from_secs(heartbeat));
         let renewed = others.renew(&name("a"), kept.owner(), secs(10)).await;
-        assert_eq!((script.takes(), renewed.is_ok()), (takes, takes > 0));
+        assert_eq!((script.takes(), renewed.is_ok()), (usize::from(is_moved), is_moved));
     }
 }
 
