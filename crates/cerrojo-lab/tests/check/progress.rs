@@ -438,6 +438,12 @@ fn a_clean_up_through_lock_servers_may_overtake_a_dropped_acquire_without_a_faul
     assert_eq!(seen(cleaned(Outcome::Ok), 500).with_copies().broken(), [LeftTaken]);
     let alive = cleaned(Outcome::Refused).call("a", Op::BreakAtExpiry, [5, 6], Outcome::Refused);
     assert_eq!(seen(alive, 500).with_copies().broken(), [LeftTaken]);
+    let elsewhere = cleaned(Outcome::Refused).grant("a", [5, 6]).asked(|it| it.name = "b".into());
+    assert_eq!(seen(elsewhere, 500).with_copies().broken(), [LeftTaken]);
+    let waited = Script::default().call("a", Op::Acquire, [0, 300], Outcome::Unknown);
+    let waited = seen(waited.call("a", Op::Abandon, [301, 302], Outcome::Refused), 500);
+    assert_eq!(waited.clone().with_copies().broken(), [LeftTaken]);
+    assert_eq!(waited.delay("a", [0, 300], None).with_copies().broken(), []);
 }
 
 #[test]
@@ -453,7 +459,7 @@ fn on_an_approximate_store_the_renewal_of_another_client_may_undo_a_release() {
     assert!(is_left(undone(), &several, 5000));
     assert!(is_left(undone(), &[SERVER], 500));
     assert!(is_left(undone().ok("x/a", Op::Release, [410, 420]), &several, 500));
-    assert!(is_left(renewed(release(held().token(1)), "x/a", [200, 400]).token(1), &several, 500));
+    assert!(is_left(renewed(release(held().token(1)), "x/a", [200, 400]), &several, 500));
     assert!(is_left(renewed(release(held()), "a", [200, 400]), &several, 500));
     assert!(is_left(renewed(release(held()), "x/b", [200, 400]), &several, 500));
     assert!(is_left(renewed(release(held()), "x/a", [310, 400]), &several, 500));

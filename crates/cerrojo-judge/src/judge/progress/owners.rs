@@ -226,10 +226,9 @@ impl<'a, 'b> Owners<'a, 'b> {
             hold.arrived_ns = late_ns.filter(|_| !is_granted).unwrap_or(during.1);
             hold.answered_ns = during.1;
             let has_no_error = call.answer.as_ref().is_some_and(|answer| answer.why.is_none());
-            // Two lock servers do their requests in any order, even without a fault.
-            let is_unordered = self.troubles.bounds.sends_copies
-                || self.troubles.over(client, (during.1, during.1)).is_some();
-            hold.is_dropped = call.outcome() == Outcome::Unknown && has_no_error && is_unordered;
+            hold.is_dropped = call.outcome() == Outcome::Unknown
+                && has_no_error
+                && self.troubles.may_be_overtaken(client, during);
             let copied_ns = self.troubles.last_copy(call, self.lock.deaths.window(call));
             hold.copied_ns = hold.copied_ns.max(copied_ns);
             hold.is_refusal &= call.outcome() == Outcome::Refused;
@@ -289,7 +288,7 @@ impl<'a, 'b> Owners<'a, 'b> {
                 && call.owner() == release.owner()
                 && call.ask.client != release.ask.client
                 && call.success().is_some_and(|answer| answer.at_ns >= during.0)
-                && self.troubles.is_by_majority(&[call])
+                && self.troubles.is_by_majority(&[hold.acquire, call])
         })
     }
 

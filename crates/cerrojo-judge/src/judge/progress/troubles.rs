@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    history::{Bounds, Call, Nanos, Outcome, Transcript},
+    history::{Bounds, Call, Nanos, Op, Outcome, Transcript},
     judge::{
         grant::NANOS_PER_MS,
         intervals::{Interval, Intervals},
@@ -14,6 +14,9 @@ use crate::{
 /// The round trips of a call on an open connection, and of one that must first connect and log in.
 const TRIPS_OPEN: Nanos = 2;
 const TRIPS_MAX: Nanos = 12;
+
+/// By when a lock server has done a request that nothing has delayed.
+const DONE_WITHIN_MS: u64 = 100;
 
 pub(super) fn nanos(ms: u64) -> Nanos {
     ms.saturating_mul(NANOS_PER_MS)
@@ -34,6 +37,8 @@ pub(super) struct Troubles<'a> {
     of_servers: Intervals<Effect>,
     has_several_servers: bool,
     by_client: BTreeMap<&'a str, Intervals<Effect>>,
+    /// When each client last asked for any lock.
+    last_acquires: BTreeMap<&'a str, Nanos>,
     /// The faults by which the store loses leases.
     pub(super) losses: Intervals<()>,
 }
@@ -62,7 +67,13 @@ impl<'a> Troubles<'a> {
         let losses = history.faults.iter().filter(|fault| fault.loses_leases);
         let losses = losses.map(|fault| ((fault.at_ns, fault.until_ns), ())).collect();
         let has_several_servers = servers.len() > 1;
-        Self { bounds, of_servers, has_several_servers, by_client: by_client.collect(), losses }
+        let mut last_acquires = BTreeMap::new();
+        for Call { ask, .. } in history.calls.iter().filter(|call| call.ask.op == Op::Acquire) {
+            let last_ns = last_acquires.entry(ask.client.as_str()).or_default();
+            *last_ns = ask.at_ns.max(*last_ns);
+        }
+        let by_client = by_client.collect();
+        Self { bounds, of_servers, has_several_servers, by_client, last_acquires, losses }
     }
 
     /// Whether a call of `client` in this time may have failed. The machine may need the other half of the call's limit.
@@ -113,6 +124,16 @@ impl<'a> Troubles<'a> {
                 || call.outcome() == Outcome::Unknown
                 || self.breaks(client, during));
         self.over(client, during).filter(|_| may_have_one)
+    }
+
+    /// Whether the next request may overtake an acquire that was dropped at the end of this time. That takes a fault, or two lock
+    /// servers and an acquire that was just sent. A client of those that goes on releases again.
+    pub(super) fn may_be_overtaken(&self, client: &str, during: Interval) -> bool {
+        let cost_ns = self.cost(client, during, nanos(self.bounds.call_limit_ms));
+        let is_new = during.1 - during.0 < nanos(DONE_WITHIN_MS).saturating_add(cost_ns);
+        let is_last = self.last_acquires.get(client).is_none_or(|last_ns| *last_ns <= during.1);
+        self.over(client, (during.1, during.1)).is_some()
+            || self.bounds.sends_copies && is_new && is_last
     }
 
     /// Whether the calls of a lease show a store like Redlock, where a majority of the nodes has the lease.
