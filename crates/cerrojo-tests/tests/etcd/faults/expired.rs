@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cerrojo::{LockName, spi::Backend};
+use cerrojo::{LockName, clock, spi::Backend};
 use cerrojo_testbed::{Direction, Proxy};
 use cerrojo_tests::{Outcome, named, ttl};
 use libtest_mimic::Trial;
@@ -33,9 +33,9 @@ async fn a_slow_renewal_by_owner_id_moves_no_lock_into_a_lease_that_has_expired(
         let proxy = Proxy::start(site.ports()[0])?;
         let far = connect(&site.url_at(&[proxy.port()], "call_limit_ms=60000")).await?;
         proxy.delay(Direction::ToClient, ROUND_TRIP)?;
-        tokio::time::sleep(Duration::from_millis(start_ms)).await;
+        clock::sleep(Duration::from_millis(start_ms)).await;
         let renewal = far.renew(&name, guard.owner(), ttl(TTL_MS));
-        let renewed = tokio::time::timeout(ROUND_TRIP * 4, renewal).await;
+        let renewed = clock::within(ROUND_TRIP * 4, renewal).await;
         assert!(renewed.is_err(), "the renewal has ended before the sweep: {renewed:?}");
         assert_eq!(site.first(name.as_str())?.session, session);
         Ok(guard.release().await?)
