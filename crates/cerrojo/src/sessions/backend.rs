@@ -2,6 +2,7 @@
 
 use std::{future, sync::Arc, time::Duration};
 
+use futures_util::future::{MaybeDone, maybe_done};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -23,7 +24,8 @@ use crate::{
 
 /// How long `close` waits for unused sessions to end.
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
-/// After this time a `give_back` also tries outside the sessions that the owner has used. Their connections may hang.
+/// After this time, or after an error, a `give_back` also tries outside the sessions that the owner has used. Their connections may
+/// hang.
 const SESSION_SLOW: Duration = Duration::from_millis(700);
 /// How many entries of waiters change their session at a time.
 const MOVING_MAX: usize = 32;
@@ -110,18 +112,22 @@ impl<S: SessionStore> Backend for Sessions<S> {
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         let sessions = self.client.take_uncertain(&OwnerKey::new(name, owner)).sessions;
-        let mut is_released = false;
-        let beside = async {
+        let mut beside = maybe_done(Box::pin(self.release(name, owner)));
+        let if_slow = async {
             clock::sleep(SESSION_SLOW).await;
-            is_released = Box::pin(self.release(name, owner)).await.is_ok();
+            (&mut beside).await;
             future::pending().await
         };
-        // Only a session's own answer says that no request of it can still arrive.
-        let was_there = tokio::select! {
+        let removed = tokio::select! {
             biased;
-            removed = remove_from_all(&sessions, name, owner) => removed?,
-            never = beside => never,
-        } || is_released;
+            removed = remove_from_all(&sessions, name, owner) => removed,
+            never = if_slow => never,
+        };
+        if removed.is_err() {
+            (&mut beside).await;
+        }
+        // Only a session's own answer says that no request of it can still arrive.
+        let was_there = removed? || matches!(beside, MaybeDone::Done(Ok(())));
         if !was_there && sessions.iter().all(|live| live.has_ended()) {
             return self.release(name, owner).await;
         }

@@ -291,6 +291,30 @@ async fn an_entry_whose_answer_was_lost_is_found_in_its_session() {
     assert_eq!(script.entries("a"), 0);
 }
 
+/// The process may exit after the give-back, before the session's clean-up tries again.
+#[tokio::test(start_paused = true)]
+async fn a_give_back_whose_session_fails_at_once_tries_beside_it() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let _kept = granted(&locks, "kept", secs(30)).await;
+    let lost = lost(&script, &locks, secs(30)).await;
+    script.fail_in_sessions_of(secs(30));
+    let unknown = locks.give_back(&name("a"), lost.owner()).await.unwrap_err();
+    assert_eq!((unknown.kind(), script.entries("a")), (ErrorKind::Unavailable, 0));
+}
+
+/// A failed acquire waits for its give-back.
+#[tokio::test(start_paused = true)]
+async fn the_two_tries_of_a_give_back_hang_side_by_side() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let lost = lost(&script, &locks, secs(30)).await;
+    script.hang();
+    let limit = script::CALL_LIMIT * 3 / 2;
+    let given = clock::within(limit, locks.give_back(&name("a"), lost.owner())).await;
+    assert_eq!(given.unwrap().unwrap_err().kind(), ErrorKind::Indeterminate);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_released_entry_is_not_removed_again() {
     let script = Script::default();
