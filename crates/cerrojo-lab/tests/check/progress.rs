@@ -440,10 +440,23 @@ fn a_clean_up_through_lock_servers_may_overtake_a_dropped_acquire_without_a_faul
     assert_eq!(seen(alive, 500).with_copies().broken(), [LeftTaken]);
     let elsewhere = cleaned(Outcome::Refused).grant("a", [5, 6]).asked(|it| it.name = "b".into());
     assert_eq!(seen(elsewhere, 500).with_copies().broken(), [LeftTaken]);
-    let waited = Script::default().call("a", Op::Acquire, [0, 300], Outcome::Unknown);
-    let waited = seen(waited.call("a", Op::Abandon, [301, 302], Outcome::Refused), 500);
-    assert_eq!(waited.clone().with_copies().broken(), [LeftTaken]);
-    assert_eq!(waited.delay("a", [0, 300], None).with_copies().broken(), []);
+    let other = cleaned(Outcome::Refused).grant("b", [5, 6]).asked(|it| it.name = "b".into());
+    assert_eq!(seen(other, 500).with_copies().broken(), []);
+}
+
+#[test]
+fn without_a_fault_a_clean_up_overtakes_only_an_acquire_that_was_just_sent() {
+    let cleaned = |dropped_ms, cleaned_ms: u64| {
+        let dropped = Script::default().call("a", Op::Acquire, [0, dropped_ms], Outcome::Unknown);
+        let cleaned =
+            dropped.call("a", Op::Abandon, [cleaned_ms, cleaned_ms + 1], Outcome::Refused);
+        story(cleaned).seen("a", [500, 1000]).with_copies()
+    };
+    assert_eq!(cleaned(98, 99).broken(), []);
+    assert_eq!(cleaned(100, 101).broken(), [LeftTaken]);
+    assert_eq!(cleaned(1, 101).broken(), [LeftTaken]);
+    assert_eq!(cleaned(300, 301).delay("a", [0, 210], None).broken(), []);
+    assert_eq!(cleaned(300, 301).delay("a", [0, 190], None).broken(), [LeftTaken]);
 }
 
 #[test]
@@ -456,6 +469,8 @@ fn on_an_approximate_store_the_renewal_of_another_client_may_undo_a_release() {
     let undone = || renewed(release(held()), "x/a", [200, 400]);
     assert!(!is_left(undone(), &several, 500));
     assert!(!is_left(release(renewed(held(), "x/a", [50, 150])), &several, 500));
+    assert!(!is_left(release(held()).ok("x/a", Op::Resume, [200, 400]), &several, 500));
+    assert!(is_left(release(held()).ok("x/a", Op::Downgrade, [200, 400]), &several, 500));
     assert!(is_left(undone(), &several, 5000));
     assert!(is_left(undone(), &[SERVER], 500));
     assert!(is_left(undone().ok("x/a", Op::Release, [410, 420]), &several, 500));

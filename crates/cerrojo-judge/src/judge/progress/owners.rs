@@ -33,8 +33,8 @@ pub(super) struct Hold<'a> {
     renewed_ns: Nanos,
     /// By when the owner's last acquire has arrived, if it ever does.
     arrived_ns: Nanos,
-    /// Whether the last acquire was dropped without waiting for its time limit, and a later request may overtake it.
-    is_dropped: bool,
+    /// The time of the last acquire, if it was dropped without waiting for its time limit.
+    dropped: Option<Interval>,
     /// By when all late copies of the owner's acquires have arrived.
     copied_ns: Option<Nanos>,
     /// The longest TTL so far. `None`: the lease has no TTL.
@@ -60,7 +60,7 @@ impl<'a> Hold<'a> {
             answered_ns: 0,
             renewed_ns: 0,
             arrived_ns: 0,
-            is_dropped: false,
+            dropped: None,
             copied_ns: None,
             ttl_ns: None,
             releasing_ns: None,
@@ -226,9 +226,7 @@ impl<'a, 'b> Owners<'a, 'b> {
             hold.arrived_ns = late_ns.filter(|_| !is_granted).unwrap_or(during.1);
             hold.answered_ns = during.1;
             let has_no_error = call.answer.as_ref().is_some_and(|answer| answer.why.is_none());
-            hold.is_dropped = call.outcome() == Outcome::Unknown
-                && has_no_error
-                && self.troubles.may_be_overtaken(client, during);
+            hold.dropped = (call.outcome() == Outcome::Unknown && has_no_error).then_some(during);
             let copied_ns = self.troubles.last_copy(call, self.lock.deaths.window(call));
             hold.copied_ns = hold.copied_ns.max(copied_ns);
             hold.is_refusal &= call.outcome() == Outcome::Refused;
@@ -273,8 +271,9 @@ impl<'a, 'b> Owners<'a, 'b> {
                 matches!(later.ask.op, Op::Abandon | Op::Release | Op::Resume | Op::Detach);
             later.ask.client == ask.client && later.ask.at_ns > ask.at_ns && !is_leaving
         };
-        let hold = place.and_then(|place| self.all.get(place));
-        hold.is_some_and(|hold| hold.is_dropped) && !self.lock.calls.iter().any(goes_on)
+        let dropped = place.and_then(|place| self.all.get(place)?.dropped);
+        dropped.is_some_and(|during| self.troubles.may_be_overtaken(&ask.client, during, ask.at_ns))
+            && !self.lock.calls.iter().any(goes_on)
     }
 
     /// Whether another client has renewed the lease during this release. On Redlock, that puts it back on the nodes that lack it.

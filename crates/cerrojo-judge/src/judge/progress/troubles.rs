@@ -126,11 +126,11 @@ impl<'a> Troubles<'a> {
         self.over(client, during).filter(|_| may_have_one)
     }
 
-    /// Whether the next request may overtake an acquire that was dropped at the end of this time. That takes a fault, or two lock
-    /// servers and an acquire that was just sent. A client of those that goes on releases again.
-    pub(super) fn may_be_overtaken(&self, client: &str, during: Interval) -> bool {
-        let cost_ns = self.cost(client, during, nanos(self.bounds.call_limit_ms));
-        let is_new = during.1 - during.0 < nanos(DONE_WITHIN_MS).saturating_add(cost_ns);
+    /// Whether a request sent at `next_ns` may overtake an acquire that was dropped at the end of this time. That takes a fault, or
+    /// lock servers and an acquire that was just sent. A client of those that goes on releases again.
+    pub(super) fn may_be_overtaken(&self, client: &str, during: Interval, next_ns: Nanos) -> bool {
+        let cost_ns = self.cost(client, (during.0, next_ns), nanos(self.bounds.call_limit_ms));
+        let is_new = next_ns - during.0 < nanos(DONE_WITHIN_MS).saturating_add(cost_ns);
         let is_last = self.last_acquires.get(client).is_none_or(|last_ns| *last_ns <= during.1);
         self.over(client, (during.1, during.1)).is_some()
             || self.bounds.sends_copies && is_new && is_last
