@@ -133,7 +133,8 @@ impl LetGo {
         }
         let wish = Wish { since, ..Wish::new(&[&self.name], Share::Exclusive) };
         if self.had_run_out(&events, &notes.client) {
-            return notes.setback(&wish, Told::Lost, "its lease had run out when it let go");
+            let why = "its lease had run out when it let go";
+            return notes.setback_at(self.at, &wish, Told::Lost, why);
         }
         notes.setback(&wish, Told::Failed, "it let go of its lease, and no release was sent")
     }
@@ -170,23 +171,31 @@ mod tests {
     use super::*;
     use crate::history::Sure;
 
-    /// The lease's process had these beliefs, and its user let go at 100 ns.
-    fn had_run_out(ends_ns: &[Option<u64>]) -> bool {
+    /// What is noted of a lease that nobody released. Its process had these beliefs, and its user let go at 100 ns.
+    fn noted(ends_ns: &[Option<u64>]) -> Setback {
+        let folder = tempfile::tempdir().unwrap();
+        let history = HistoryFile::append_to(&folder.path().join("history")).unwrap();
         let (name, owner) = ("a".to_owned(), "d607".to_owned());
         let sure = |&until_ns| {
             let (client, name, owner) = ("user/1".to_owned(), name.clone(), owner.clone());
             Event::Sure(Sure { at_ns: 0, client, name, owner, until_ns })
         };
-        let events = Vec::from_iter(ends_ns.iter().map(sure));
+        history.add(&Vec::from_iter(ends_ns.iter().map(sure))).unwrap();
+        let notes = Notes { history, client: "user".to_owned() };
         let (asked, at) = ((Instant::from_nanos(0), 0), Instant::from_nanos(100));
-        LetGo { name, owner, asked, at }.had_run_out(&events, "user")
+        LetGo { name, owner, asked, at }.check(&notes).unwrap();
+        match notes.read(0, "\"setback\"").unwrap().pop() {
+            Some(Note::Setback(setback)) => setback,
+            other => panic!("{other:?}"),
+        }
     }
 
     #[test]
-    fn a_lease_has_run_out_when_its_last_belief_has_ended() {
-        assert!(had_run_out(&[Some(50), Some(99)]));
-        assert!(!had_run_out(&[Some(50), Some(101)]));
-        assert!(!had_run_out(&[Some(50), None]));
-        assert!(!had_run_out(&[]));
+    fn a_lease_whose_last_belief_had_ended_was_lost_before_its_user_let_go() {
+        let lost = noted(&[Some(50), Some(99)]);
+        assert_eq!((lost.told, lost.until_ns), (Told::Lost, 100));
+        for ends_ns in [&[Some(50), Some(101)][..], &[Some(50), None], &[]] {
+            assert_eq!(noted(ends_ns).told, Told::Failed);
+        }
     }
 }
