@@ -27,7 +27,18 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("objects", &["net", "spi", "values", "runtime"]),
     ("backend", &["sessions", "objects", "net", "spi", "values", "runtime"]),
     ("backend::redlock", &["backend::redis"]),
-    ("fence", &["objects", "net::script", "values", "runtime"]),
+    (
+        "fence",
+        &[
+            "objects",
+            "net::request",
+            "net::script",
+            "net::variables",
+            "net::write_id",
+            "values",
+            "runtime",
+        ],
+    ),
     ("record", &["locks", "keeper::status", "spi", "values", "runtime"]),
     // Only by public paths, as a suite in another crate would.
     ("conformance", &["fence", "locks", "keeper", "spi", "values", "runtime"]),

@@ -6,6 +6,7 @@
         feature = "etcd",
         feature = "http",
         feature = "local",
+        feature = "object-store",
         feature = "postgres",
         feature = "redis",
         feature = "zookeeper"
@@ -18,6 +19,7 @@ pub(crate) mod dial;
 pub(crate) mod error;
 pub(crate) mod late_requests;
 pub(crate) mod reconnect;
+pub(crate) mod request;
 #[cfg(feature = "redis")]
 pub(crate) mod script;
 #[cfg(any(
@@ -39,3 +41,5 @@ pub(crate) mod typed;
     feature = "zookeeper"
 ))]
 pub(crate) mod url;
+pub(crate) mod variables;
+pub(crate) mod write_id;

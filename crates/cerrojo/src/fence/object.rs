@@ -34,11 +34,10 @@ pub use self::{error::ObjectError, head::ObjectState};
 use super::check::{Under, takes_a_grant};
 use crate::{
     Error, ErrorKind, StoreId,
+    net::{request::Patience, variables::Variables},
     objects::{
         address::{Address, checked_key},
-        error::Patience,
         requests::Objects,
-        variables::Variables,
     },
 };
 

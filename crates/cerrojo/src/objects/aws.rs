@@ -12,11 +12,13 @@ use super::{
     credentials::{
         Cache, Call, Issued, Program, Source, for_a_header, form, time_until, token_in, unreadable,
     },
-    error::Answer,
     transport::Transport,
+};
+use crate::net::{
+    request::Answer,
+    url::{Parsed, choose},
     variables::{Variables, ascii, cleaned},
 };
-use crate::net::url::{Parsed, choose};
 
 const ENCRYPTIONS: &[(&str, ())] = &[("AES256", ()), ("aws:kms", ()), ("aws:kms:dsse", ())];
 const NO_CREDENTIALS: &str = "no credentials were found: set AWS_ACCESS_KEY_ID and \

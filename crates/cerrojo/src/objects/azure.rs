@@ -9,11 +9,12 @@ use super::{
     address::{Address, checked_endpoint},
     cloud::{Cloud, Deleter, Signer, no_retries, unbuilt},
     credentials::{Cache, Call, Issued, Program, Source, access_token, form, token_in},
-    error::Answer,
     transport::Transport,
-    variables::Variables,
 };
-use crate::{net::url::Parsed, system::AZURE_CLI};
+use crate::{
+    net::{request::Answer, url::Parsed, variables::Variables},
+    system::AZURE_CLI,
+};
 
 /// What the crate calls a credential that never changes, its field in a connection string, and its variables.
 const KEYS: &[(Key, &str, &[&str])] = &[

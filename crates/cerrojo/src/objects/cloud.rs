@@ -12,11 +12,8 @@ use object_store::{
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{
-    error::{Answer, RequestError},
-    transport::Transport,
-    values::Version,
-};
+use super::{transport::Transport, values::Version};
+use crate::net::request::{Answer, RequestError};
 
 const IN_A_PATH: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');

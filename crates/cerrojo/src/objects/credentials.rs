@@ -21,13 +21,13 @@ use tokio::{
     sync::{oneshot, watch},
 };
 
-use super::{
-    error::{Answer, Cause, RequestError},
-    transport::Transport,
-    variables::{Variables, ascii, cleaned},
-};
+use super::transport::Transport;
 use crate::{
     clock::{self, Instant},
+    net::{
+        request::{Answer, Cause, RequestError},
+        variables::{Variables, ascii, cleaned},
+    },
     runtime::mutex::Mutex,
     system,
 };

@@ -9,12 +9,13 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use super::{
-    error::{Answer, Cause, RequestError},
-    values::{Condition, Listed, Object, Version, WriteId},
-};
+use super::values::{Condition, Listed, Object, Version};
 use crate::{
     clock,
+    net::{
+        request::{Answer, Cause, RequestError},
+        write_id::WriteId,
+    },
     runtime::files::{self, Draft, unless_missing},
     system::{self, KeepOwner, OpenFolder, ReplaceLock},
 };

@@ -9,11 +9,16 @@ use super::{
     address::{Address, checked_endpoint},
     cloud::{Cloud, Deleter, Signer, no_retries, unbuilt},
     credentials::{Cache, Issued, Source, access_token},
-    error::Answer,
     transport::Transport,
-    variables::{Variables, ascii},
 };
-use crate::{net::url::Parsed, system::GCLOUD_IN_HOME};
+use crate::{
+    net::{
+        request::Answer,
+        url::Parsed,
+        variables::{Variables, ascii},
+    },
+    system::GCLOUD_IN_HOME,
+};
 
 const KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 const TOKEN_SERVICE: &str = "https://accounts.google.com/o/oauth2/token";

@@ -5,11 +5,16 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::{
-    error::{Answer, Cause, Patience, RequestError},
     requests::Objects,
-    values::{Condition, Version, WriteId},
+    values::{Condition, Version},
 };
-use crate::clock::Instant;
+use crate::{
+    clock::Instant,
+    net::{
+        request::{Answer, Cause, Patience, RequestError},
+        write_id::WriteId,
+    },
+};
 
 /// The time limit of a whole probe. Google takes a second for each of its writes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);

@@ -11,8 +11,10 @@ use hyper::{
     http::response::Parts,
 };
 
-use super::error::{Cause, RequestError};
-use crate::clock::Instant;
+use crate::{
+    clock::Instant,
+    net::request::{Cause, RequestError},
+};
 
 const CHECK_CREDENTIALS: &str = "; check the credentials, and their rights to read, write and list";
 /// With these codes, a 400 says that the request did not arrive whole, or that a service behind the bucket has failed.

@@ -15,13 +15,18 @@ use super::{
     address::{Address, Provider},
     aws, azure,
     cloud::Cloud,
-    error::{Answer, Cause, Patience, RequestError},
     folder, google,
     transport::AnsweredAt,
     values::{Condition, Listed, Object, Version},
-    variables::Variables,
 };
-use crate::{net::url::Parsed, spi::CALL_LIMIT};
+use crate::{
+    net::{
+        request::{Answer, Cause, Patience, RequestError, chain},
+        url::Parsed,
+        variables::Variables,
+    },
+    spi::CALL_LIMIT,
+};
 
 pub(crate) struct Objects {
     /// `None`: the files of this machine.
@@ -232,4 +237,19 @@ async fn on_a_thread<T: Send + 'static>(
     let key = key.to_owned();
     let done = tokio::task::spawn_blocking(move || work(&key)).await;
     done.map_err(|error| RequestError::new(Cause::NoAnswer, error.to_string()))?
+}
+
+impl From<object_store::Error> for RequestError {
+    fn from(error: object_store::Error) -> Self {
+        use object_store::Error::*;
+        // Our transport has judged the answer already.
+        if let Some(own) = chain(&error).find_map(|cause| cause.downcast_ref::<Self>()) {
+            return own.clone();
+        }
+        match error {
+            Precondition { .. } | AlreadyExists { .. } | NotFound { .. } => Self::conflict(),
+            Generic { .. } => Self::new(Cause::NoAnswer, error.to_string()),
+            _ => Self::invalid(error.to_string()),
+        }
+    }
 }

@@ -39,16 +39,14 @@ use object_store::{
 use rustls::crypto::ring;
 use tokio::runtime::{self, Handle};
 
-use super::{
-    error::{Answer, Cause, RequestError, chain},
-    refusal::{Refusal, Rotation, Successes},
-    variables::Variables,
-};
+use super::refusal::{Refusal, Rotation, Successes};
 use crate::{
     net::{
         dial::{ConfinedExecutor, Dial, tcp_connector},
+        request::{Answer, Cause, RequestError, chain},
         tls::{self, Unreadable},
         url::{Parsed, Tls},
+        variables::Variables,
     },
     runtime::mutex::Mutex,
 };

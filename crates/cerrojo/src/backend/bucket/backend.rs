@@ -12,7 +12,7 @@ use crate::{
     Activity, Break, Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, JobInfo, LockName,
     OwnerId, Result, Share, StoreId, Ttl,
     clock::{self, Instant},
-    objects::values::WriteId,
+    net::write_id::WriteId,
     runtime::{mutex::Mutex, rng},
     spi::{
         Acquired, Backend, Inspect, JobChange, JobChanged, Lease, Refusal, Request, not_held,

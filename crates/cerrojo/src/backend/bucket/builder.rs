@@ -11,13 +11,11 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, Result,
-    net::url::Parsed,
+    net::{request::RequestError, url::Parsed, variables::Variables},
     objects::{
         address::{Address, checked_key},
-        error::RequestError,
         folder::path_of,
         requests::Objects,
-        variables::Variables,
     },
 };
 

@@ -21,10 +21,11 @@ use super::{
 use crate::{
     Error, OwnerId, Result,
     clock::{self, Instant},
-    objects::{
-        error::{Answer, Cause, Patience, RequestError},
-        values::{Condition, WriteId},
+    net::{
+        request::{Answer, Cause, Patience, RequestError},
+        write_id::WriteId,
     },
+    objects::values::Condition,
 };
 
 /// How long a holder waits for another call on its name. Then it goes on without the version that the client remembers.

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     Activity, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::Instant,
-    objects::values::WriteId,
+    net::write_id::WriteId,
     spi::{Admission, Load, Request, no_downgrade, not_held, other_total},
 };
 

@@ -17,11 +17,12 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
     FencingToken, Identity, LockName, OwnerId, Share, StoreId,
-    net::url::Parsed,
-    objects::{
-        error::{Answer, Cause, RequestError},
-        values::{Object, WriteId, as_text},
+    net::{
+        request::{Answer, Cause, RequestError},
+        url::Parsed,
+        write_id::{WriteId, as_text},
     },
+    objects::values::Object,
 };
 
 pub(super) const FORMAT: u32 = 1;

@@ -14,11 +14,8 @@ use super::{
 use crate::{
     Break, HolderInfo, LockName, Result,
     clock::Instant,
-    objects::{
-        error::{Answer, Cause, RequestError},
-        probe,
-        values::Listed,
-    },
+    net::request::{Answer, Cause, RequestError},
+    objects::{probe, values::Listed},
     spi::CALL_LIMIT,
 };
 

@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     JobInfo, LockName, Result, UtcTime,
+    net::request::{Answer, Cause},
     objects::{
-        error::{Answer, Cause},
         probe,
         values::{Condition, Object},
     },

@@ -14,9 +14,7 @@ use tokio::sync::Notify;
 
 use super::format::{Holder, Record, Term};
 use crate::{
-    LockName,
-    clock::Instant,
-    objects::values::{Version, WriteId},
+    LockName, clock::Instant, net::write_id::WriteId, objects::values::Version,
     runtime::mutex::Mutex,
 };
 

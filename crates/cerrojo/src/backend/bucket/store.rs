@@ -12,14 +12,12 @@ use super::{
 use crate::{
     StoreId,
     clock::Instant,
-    net::url::Parsed,
-    objects::{
-        address::Address,
-        error::{Answer, Cause, Patience, RequestError},
-        probe,
-        requests::Objects,
-        values::{Condition, WriteId, as_text},
+    net::{
+        request::{Answer, Cause, Patience, RequestError},
+        url::Parsed,
+        write_id::{WriteId, as_text},
     },
+    objects::{address::Address, probe, requests::Objects, values::Condition},
     runtime::mutex::Mutex,
     spi::CALL_LIMIT,
 };

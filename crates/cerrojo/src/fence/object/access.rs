@@ -14,11 +14,14 @@ use super::{
 use crate::{
     LockName, clock,
     fence::PresentedGrant,
+    net::{
+        request::{Answer, Cause, Patience, RequestError},
+        write_id::WriteId,
+    },
     objects::{
-        error::{Answer, Cause, Patience, RequestError},
         probe,
         requests::Objects,
-        values::{Condition, Version, WriteId},
+        values::{Condition, Version},
     },
 };
 

@@ -12,7 +12,7 @@ use super::error::ObjectError;
 use crate::{
     LockName, StoreId,
     fence::{Fence, PresentedGrant, check::bound_after, format::OBJECT_MAGIC},
-    objects::values::{WriteId, as_text},
+    net::write_id::{WriteId, as_text},
 };
 
 const FORMAT: u32 = 1;

@@ -1,4 +1,4 @@
-//! Why a request to an object store has failed, and when it is retried.
+//! Why a single request to a store has failed, and when it is retried.
 
 use std::{error::Error as StdError, io, time::Duration};
 
@@ -98,23 +98,8 @@ impl From<io::Error> for RequestError {
     }
 }
 
-impl From<object_store::Error> for RequestError {
-    fn from(error: object_store::Error) -> Self {
-        use object_store::Error::*;
-        // Our transport has judged the answer already.
-        if let Some(own) = chain(&error).find_map(|cause| cause.downcast_ref::<Self>()) {
-            return own.clone();
-        }
-        match error {
-            Precondition { .. } | AlreadyExists { .. } | NotFound { .. } => Self::conflict(),
-            Generic { .. } => Self::new(Cause::NoAnswer, error.to_string()),
-            _ => Self::invalid(error.to_string()),
-        }
-    }
-}
-
 /// The error and all its causes.
-pub(super) fn chain<'a>(
+pub(crate) fn chain<'a>(
     error: &'a (dyn StdError + 'static),
 ) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
     std::iter::successors(Some(error), |error| (*error).source())

@@ -1,4 +1,4 @@
-//! The variables in which the clouds' own tools look for credentials. This is the library's only reader of the environment.
+//! The variables in which the tools of the clouds and of Kubernetes look for credentials. This is the library's only reader of the environment.
 
 use std::{collections::BTreeMap, path::PathBuf, process::Command};
 
@@ -16,7 +16,7 @@ pub(crate) struct Variables {
 
 impl Variables {
     pub(crate) fn of_process() -> Self {
-        #[expect(clippy::disallowed_methods, reason = "the clouds keep their credentials there")]
+        #[expect(clippy::disallowed_methods, reason = "the platforms keep their credentials there")]
         let all = std::env::vars_os();
         let all =
             all.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -32,7 +32,7 @@ impl Variables {
 
     /// Gives a program these variables and no others. Only the essential ones, such as `PATH`, are those of the process if they
     /// are missing.
-    pub(super) fn give_to(&self, command: &mut Command) {
+    pub(crate) fn give_to(&self, command: &mut Command) {
         if !self.are_of_process {
             #[expect(clippy::disallowed_methods, reason = "the program must be found")]
             let own = |name| Some((name, std::env::var_os(name)?));
@@ -41,7 +41,7 @@ impl Variables {
     }
 
     /// The first of these variables that is set and not empty.
-    pub(super) fn first(&self, names: &[&str]) -> Parsed<Option<String>> {
+    pub(crate) fn first(&self, names: &[&str]) -> Parsed<Option<String>> {
         for name in names {
             if let Some(value) = cleaned(name, self.all.get(*name).map_or("", String::as_str))? {
                 return Ok(Some(value));
@@ -50,16 +50,16 @@ impl Variables {
         Ok(None)
     }
 
-    pub(super) fn get(&self, name: &str) -> Parsed<Option<String>> {
+    pub(crate) fn get(&self, name: &str) -> Parsed<Option<String>> {
         self.first(&[name])
     }
 
-    pub(super) fn is_true(&self, name: &str) -> Parsed<bool> {
+    pub(crate) fn is_true(&self, name: &str) -> Parsed<bool> {
         Ok(self.get(name)?.is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "1"))
     }
 
     /// The path in the variable, or else `default` below the home folder.
-    pub(super) fn path(&self, name: &str, default: &str) -> Parsed<Option<PathBuf>> {
+    pub(crate) fn path(&self, name: &str, default: &str) -> Parsed<Option<PathBuf>> {
         let home = self.get(HOME_VARIABLE)?.map(PathBuf::from);
         Ok(match self.get(name)? {
             Some(path) => match (path.strip_prefix("~/"), home) {
@@ -72,7 +72,7 @@ impl Variables {
 }
 
 /// A value without the spaces, line end, byte-order mark and quotes that a file leaves around it. `None` if that is all.
-pub(super) fn cleaned(name: &str, value: &str) -> Parsed<Option<String>> {
+pub(crate) fn cleaned(name: &str, value: &str) -> Parsed<Option<String>> {
     let value = value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
     let inside = value.strip_prefix(QUOTES).and_then(|rest| rest.strip_suffix(QUOTES));
     let value = inside.unwrap_or(value);
@@ -83,7 +83,7 @@ pub(super) fn cleaned(name: &str, value: &str) -> Parsed<Option<String>> {
 }
 
 /// Checks a value that goes into a request's header. `object_store` would panic on any other character.
-pub(super) fn ascii(name: &str, value: Option<String>) -> Parsed<Option<String>> {
+pub(crate) fn ascii(name: &str, value: Option<String>) -> Parsed<Option<String>> {
     match value.as_ref().is_none_or(|value| value.bytes().all(|byte| byte.is_ascii_graphic())) {
         true => Ok(value),
         false => {
