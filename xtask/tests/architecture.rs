@@ -24,8 +24,9 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("locks::connect", &["backend", "objects", "net"]),
     ("net", &["spi", "values", "runtime"]),
     ("sessions", &["net", "spi", "values", "runtime"]),
+    ("cas", &["net", "spi", "values", "runtime"]),
     ("objects", &["net", "spi", "values", "runtime"]),
-    ("backend", &["sessions", "objects", "net", "spi", "values", "runtime"]),
+    ("backend", &["cas", "sessions", "objects", "net", "spi", "values", "runtime"]),
     ("backend::redlock", &["backend::redis"]),
     (
         "fence",

@@ -254,7 +254,7 @@
 //! | Errors | [`Error`], [`ErrorKind`], [`Result`], [`InvalidName`], [`InvalidTtl`], [`InvalidShare`], [`InvalidId`] |
 //! | Time | [`Deadline`], [`Instant`], [`UtcTime`], [`parse_duration`], [`clock`] |
 //! | Generic code | [`Locker`], [`Acquire`], [`FencedStore`], [`ApproximateStore`], [`LockGuard`], [`Token`], [`NoToken`], [`Erased`], [`ErasedLease`] |
-//! | Write a store | [`spi`], [`sessions`], [`FencedGrant`], [`conformance`] |
+//! | Write a store | [`cas`], [`spi`], [`sessions`], [`FencedGrant`], [`conformance`] |
 //!
 //! # Features
 //!
@@ -294,6 +294,7 @@
 mod runtime;
 
 pub mod backend;
+pub mod cas;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 pub mod fence;

@@ -16,18 +16,13 @@
 //! ```
 //!
 //! A bucket has no queue and sends no notifications. Waiters poll, and enter in no order.
-//! `docs/backends/bucket.md` has the URL, the credentials and the costs. In the source, `bucket/change.rs` has the rules of a
-//! write, `bucket/slot.rs` says when a lease ends, and `bucket/format.rs` describes the stored objects.
+//! `docs/backends/bucket.md` has the URL, the credentials and the costs. The locks are those of [`cas`](crate::cas). In the
+//! source, `bucket/keys.rs` describes the stored objects.
 
 mod backend;
 mod builder;
-mod change;
-mod draft;
-mod format;
-mod inspect;
-mod jobs;
-mod slot;
-mod store;
+mod keys;
+mod place;
 
 pub use self::{
     backend::{Bucket, BucketLease},

@@ -11,48 +11,62 @@ use crate::{
     },
 };
 
+/// Why a request has failed. That decides whether it is sent again, and whether a write may have been made.
+#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub enum Cause {
     /// The condition was not met, or another write was under way: 412 or 409. A first copy of the request may have been written.
     Conflict,
-    /// 429: too many writes to one object. Also a busy service for credentials.
+    /// 429: too many requests, and this one was not made. It is sent again after a pause.
     RateLimited,
     /// 503 and the like. A gateway may answer so after the write.
     Overloaded,
+    /// The request may have been sent, and may still arrive.
     NoAnswer,
-    /// The 404 page of a server that has never answered as an object store. It may pass; if it lasts, the endpoint is wrong.
+    /// The 404 page of a server that has never answered as a store. It may pass; if it lasts, the address is wrong.
     Foreign,
-    /// A file was written, but not synced. A read shows it although a power loss may undo it, so no further try can settle this.
+    /// A write was made, but not synced. A read shows it although a power loss may undo it, so no further try can settle this.
     NotDurable,
-    /// The request was not sent.
+    /// The request was certainly not sent.
     Unreachable,
     /// Wrong settings, missing rights, or an unsuitable store.
     Invalid,
-    /// An object holds something that it must not.
+    /// The store holds something that it must not. Its leases count as lost.
     Corrupt,
 }
 
 /// A failed request. Its text has no secret, and does not name the store.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{text}")]
-pub(crate) struct RequestError {
+pub struct RequestError {
     pub(crate) cause: Cause,
     text: String,
+    retry_after: Duration,
 }
 
-pub(crate) type Answer<T> = Result<T, RequestError>;
+/// The result of one request.
+pub type Answer<T> = Result<T, RequestError>;
 
 impl RequestError {
-    pub(crate) fn new(cause: Cause, text: impl Into<String>) -> Self {
-        Self { cause, text: text.into() }
+    /// An error with this text, which says what has happened and what the user can do.
+    pub fn new(cause: Cause, text: impl Into<String>) -> Self {
+        Self { cause, text: text.into(), retry_after: Duration::ZERO }
     }
 
     pub(crate) fn invalid(text: impl Into<String>) -> Self {
         Self::new(Cause::Invalid, text)
     }
 
-    pub(crate) fn conflict() -> Self {
+    /// The error for a write or deletion whose condition was not met.
+    #[must_use]
+    pub fn conflict() -> Self {
         Self::new(Cause::Conflict, "other clients keep changing the object: try again")
+    }
+
+    /// Makes the call pause for at least this long before its next request.
+    #[must_use]
+    pub fn retry_after(self, pause: Duration) -> Self {
+        Self { retry_after: pause, ..self }
     }
 
     /// Whether a write with this error may have been made, or may still be made.
@@ -113,7 +127,7 @@ const AFTER_RATE_LIMIT: Duration = Duration::from_secs(1);
 /// Retries the requests of one call until the call's time limit.
 ///
 /// The pause doubles from 2 ms to 250 ms after a conflict, and from 50 ms to 1.6 s after a 5xx or no answer. After a 429 it is
-/// about 1 s.
+/// about 1 s. It is never shorter than the server has asked for.
 #[derive(Clone)]
 pub(crate) struct Patience {
     limit: Duration,
@@ -147,7 +161,8 @@ impl Patience {
                 return Err(error);
             }
         };
-        if pause + self.limit / 10 >= self.end.remaining() {
+        let pause = pause.max(error.retry_after);
+        if pause.saturating_add(self.limit / 10) >= self.end.remaining() {
             return Err(error);
         }
         clock::sleep(pause).await;

@@ -141,6 +141,11 @@ impl Objects {
         Patience::of(CALL_LIMIT).repeat(|| self.delete(key, None)).await
     }
 
+    /// Whether [`Objects::list`] fetches only as many keys as are read. If not, each call fetches all.
+    pub(crate) fn lists_by_pages(&self) -> bool {
+        self.cloud.as_ref().is_some_and(|cloud| cloud.lists_in_order)
+    }
+
     /// The objects below `prefix` whose keys are greater than `after`, in the order of their keys.
     pub(crate) async fn list(
         &self,

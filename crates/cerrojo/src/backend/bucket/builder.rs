@@ -4,14 +4,11 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use object_store::ObjectStore;
 
-use super::{
-    backend::Bucket,
-    format::Keys,
-    store::{Config, OPTIONS, Place, Store},
-};
+use super::{backend::Bucket, keys::Keys, place::Place};
 use crate::{
-    Error, ErrorKind, Result,
-    net::{request::RequestError, url::Parsed, variables::Variables},
+    Error, ErrorKind, LockName, Result,
+    cas::{Engine, Key, Kind, Settings, read_id},
+    net::{url::Parsed, variables::Variables},
     objects::{
         address::{Address, checked_key},
         folder::path_of,
@@ -20,7 +17,7 @@ use crate::{
 };
 
 const FOLDER: &str = "file";
-const NO_STORE: &str = "there is no store here yet: check the URL, and run `cerrojo store init` once, or `init_store` in Rust";
+const OPTIONS: &[&str] = &["poll_ms", "clock_margin_ms", "call_limit_ms"];
 
 /// The settings of a [`Bucket`]. What is set here replaces the URL's option.
 #[derive(Clone)]
@@ -114,15 +111,11 @@ impl Builder {
     ///
     /// May be dropped at any time.
     pub async fn connect(self) -> Result<Bucket> {
-        let place = self.place().map_err(|why| wrong(&why))?;
-        let id = match place.patience().repeat(|| place.marker()).await {
-            Ok(Some((id, _))) => Ok(id),
-            Ok(None) if place.kind == FOLDER => place.init().await,
-            Ok(None) => Err(RequestError::invalid(NO_STORE)),
-            Err(error) => Err(error),
-        };
-        let id = id.map_err(|error| error.at(&place.url()))?;
-        Ok(Bucket { store: Arc::new(Store::new(place.into(), id)) })
+        let (place, settings) = self.place().map_err(|why| wrong(&why))?;
+        if settings.kind == FOLDER && matches!(read_id(&place).await, Ok(None)) {
+            return init(place, settings).await;
+        }
+        Engine::connect(place, settings).await.map(Bucket)
     }
 
     /// Tries whether the server obeys conditional writes, makes the store unless it is there, and opens it.
@@ -137,36 +130,53 @@ impl Builder {
     ///
     /// When dropped, the store is made or not. An object `probe-…` may stay behind.
     pub async fn init(self) -> Result<Bucket> {
-        let place = self.place().map_err(|why| wrong(&why))?;
-        let id = place.init().await.map_err(|error| error.at(&place.url()))?;
-        Ok(Bucket { store: Arc::new(Store::new(place.into(), id)) })
+        let (place, settings) = self.place().map_err(|why| wrong(&why))?;
+        init(place, settings).await
     }
 
-    fn place(self) -> Parsed<Place> {
-        let mut place = match self.source {
+    fn place(self) -> Parsed<(Place, Settings)> {
+        let mut settings = Settings::new("bucket", "");
+        let (objects, keys) = match self.source {
             Source::Url(url) => {
                 let mut address = Address::parse(&url)?;
-                let config = Config::of(&mut address)?;
+                settings.kind = address.scheme;
+                // A look at a file costs nothing.
+                settings.poll = address.is_folder().then_some(Duration::from_millis(250));
+                settings.take_options(&mut address.options)?;
                 let variables = self.variables.unwrap_or_else(Variables::of_process);
-                let objects = Objects::open(&mut address, OPTIONS, &variables)?;
-                Place { objects, keys: Keys::below(&address.path), config, kind: address.scheme }
+                (Objects::open(&mut address, OPTIONS, &variables)?, Keys::below(&address.path))
             }
             Source::Client(client, prefix) => {
                 checked_key(&prefix).map_err(|why| format!("the prefix {why}"))?;
-                let (objects, keys) = (Objects::of_client(client), Keys::below(&prefix));
-                Place { objects, keys, config: Config::default(), kind: "bucket" }
+                (Objects::of_client(client), Keys::below(&prefix))
             }
         };
-        match place.kind {
-            FOLDER if place.keys.prefix().is_empty() => Err("file:/// needs a folder")?,
+        match settings.kind {
+            FOLDER if keys.prefix().is_empty() => Err("file:/// needs a folder")?,
             FOLDER => {}
-            _ => place.keys.check_length()?,
+            _ => keys.check_length()?,
         }
-        let Config { poll, clock_margin, .. } = &mut place.config;
-        (*poll, *clock_margin) = (self.poll.or(*poll), self.clock_margin.unwrap_or(*clock_margin));
-        place.config = place.config.checked()?;
-        Ok(place)
+        let place = Place::new(objects, keys);
+        let settings = Settings {
+            url: place.url(),
+            poll: self.poll.or(settings.poll),
+            clock_margin: self.clock_margin.unwrap_or(settings.clock_margin),
+            has_tokens_by_time: true,
+            place_of: Some(url_of_lock),
+            ..settings
+        };
+        settings.check()?;
+        Ok((place, settings))
     }
+}
+
+async fn init(place: Place, settings: Settings) -> Result<Bucket> {
+    place.check(&settings).await.map_err(|error| error.at(&settings.url))?;
+    Engine::init(place, settings).await.map(Bucket)
+}
+
+fn url_of_lock(store_url: &str, name: &LockName) -> String {
+    Keys::below(store_url.trim_end_matches('/')).of(Key::Of(Kind::Lock, name))
 }
 
 fn wrong(why: &str) -> Error {

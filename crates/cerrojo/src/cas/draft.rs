@@ -1,10 +1,10 @@
-//! The next version of a lock's object, and each step that makes one. No I/O.
+//! The next version of a lock's record, and each step that makes one. No I/O.
 
 use std::{num::NonZeroU64, time::Duration};
 
 use super::{
     format::{Holder, Record, Term},
-    slot::Known,
+    slot::View,
 };
 use crate::{
     Activity, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
@@ -32,7 +32,7 @@ impl<T> Decision<T> {
 #[derive(Clone, Copy)]
 pub(super) struct Whose {
     pub(super) owner: OwnerId,
-    /// A late copy of the owner's first write can create a deleted object again. That is another grant, with another token.
+    /// A late copy of the owner's first write can create a deleted record again. That is another grant, with another token.
     pub(super) token: Option<NonZeroU64>,
 }
 
@@ -57,23 +57,23 @@ pub(super) struct Blocked {
 
 pub(super) struct Draft<'a> {
     name: &'a LockName,
-    known: &'a Known,
+    view: &'a View,
     /// Without the holders whose leases have ended.
     record: Record,
     ended: Vec<Holder>,
     now: Instant,
-    /// An earlier write of this call may have been made, although the object does not show it.
+    /// An earlier write of this call may have been made, although the record does not show it.
     pub(super) may_have_written: bool,
 }
 
 impl<'a> Draft<'a> {
-    pub(super) fn new(name: &'a LockName, known: &'a Known, store: StoreId) -> Self {
+    pub(super) fn new(name: &'a LockName, view: &'a View, store: StoreId) -> Self {
         let (now, mut record) = (Instant::now(), Record::new(store));
-        let all = known.record().iter().flat_map(|old| old.holders.clone()).collect::<Vec<_>>();
-        let (live, ended) = all.into_iter().partition(|holder| now < known.watch.end_of(holder));
-        (record.token, record.holders) = (known.record().and_then(|old| old.token), live);
-        record.released = known.record().and_then(|old| old.released.clone());
-        Self { name, known, record, ended, now, may_have_written: false }
+        let all = view.record.iter().flat_map(|old| old.holders.clone()).collect::<Vec<_>>();
+        let (live, ended) = all.into_iter().partition(|holder| now < view.watch.end_of(holder));
+        (record.token, record.holders) = (view.record.as_ref().and_then(|old| old.token), live);
+        record.released = view.record.as_ref().and_then(|old| old.released.clone());
+        Self { name, view, record, ended, now, may_have_written: false }
     }
 
     pub(super) fn into_record(self) -> Record {
@@ -103,7 +103,8 @@ impl<'a> Draft<'a> {
     }
 
     fn grant(&mut self, request: &Request) {
-        self.record.token = self.record.token.map(|token| token.saturating_add(1));
+        let next = self.record.token.map(|token| token.saturating_add(1));
+        self.record.token = next.max(self.view.floor);
         self.record.holders.push(Holder {
             owner: request.owner(),
             token: self.record.token,
@@ -111,7 +112,7 @@ impl<'a> Draft<'a> {
             closing: false,
             term: self.new_term(request.ttl()),
             longer: Vec::new(),
-            since: self.known.store_secs(),
+            since: self.view.store_secs(),
             who: request.identity().as_ref().into(),
         });
     }
@@ -126,7 +127,7 @@ impl<'a> Draft<'a> {
         Blocked {
             holder: self.holders().next(),
             ends_at: holders()
-                .map(|holder| self.known.watch.end_of(holder))
+                .map(|holder| self.view.watch.end_of(holder))
                 .min()
                 .unwrap_or(self.now),
             ttl: holders().map(|holder| holder.term.ttl()).min().unwrap_or_default(),
@@ -135,7 +136,7 @@ impl<'a> Draft<'a> {
 
     /// Starts a new term. What is left of a longer one stays.
     pub(super) fn renew(&mut self, whose: Whose, ttl: Ttl) -> Decision<Result<()>> {
-        let (term, now, watch) = (self.new_term(ttl), self.now, &self.known.watch);
+        let (term, now, watch) = (self.new_term(ttl), self.now, &self.view.watch);
         let Some(own) = self.unbroken(whose) else { return self.lost(whose) };
         let outlasts = |old: &&Term| old.ttl_ms > term.ttl_ms && now < watch.end_of_term(old);
         own.longer = own.terms().filter(outlasts).cloned().collect();
@@ -205,7 +206,7 @@ impl<'a> Draft<'a> {
     /// Whether another write than `last` has started a term of this holder that still runs.
     pub(super) fn has_other_term(&self, whose: Whose, last: &WriteId) -> bool {
         let is_anothers =
-            |term: &Term| term.write != *last && self.now < self.known.watch.end_of_term(term);
+            |term: &Term| term.write != *last && self.now < self.view.watch.end_of_term(term);
         self.record.holders.iter().any(|own| whose.is(own) && own.terms().any(is_anothers))
     }
 
@@ -217,7 +218,7 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn has_write_under_way(&self) -> bool {
-        self.known.has_write_under_way
+        self.view.has_write_under_way
     }
 
     pub(super) fn is_taken(&self) -> bool {
@@ -259,10 +260,10 @@ impl<'a> Draft<'a> {
     /// The time that is left of a term. It is only displayed, so the store's clock counts without a margin.
     fn left_of(&self, term: &Term) -> Duration {
         let age = term.at.and_then(|at| self.age(at.saturating_add(1))).unwrap_or_default();
-        term.ttl().saturating_sub(age).min(self.known.watch.end_of_term(term).since(self.now))
+        term.ttl().saturating_sub(age).min(self.view.watch.end_of_term(term).since(self.now))
     }
 
     fn age(&self, secs: u64) -> Option<Duration> {
-        Some(Duration::from_secs(self.known.store_secs()?.saturating_sub(secs)))
+        Some(Duration::from_secs(self.view.store_secs()?.saturating_sub(secs)))
     }
 }

@@ -1,11 +1,11 @@
-//! The one way in which a lock's object changes: decide on a version, and write on the condition that it is still there.
+//! The one way in which a lock's record changes: decide on a version, and write on the condition that it is still there.
 //!
-//! Only a plain success is a success. After any other answer, 412 too, the call looks for its own write in the object.
-//! A write that was sent twice gets 412 although its first copy succeeded.
+//! Only a plain success is a success. After any other answer, a conflict too, the call looks for its own write in the record.
+//! A write that was sent twice gets a conflict although its first copy succeeded.
 //!
 //! * A call may write on the version that its client remembers, since the condition checks it. But an answer that writes nothing,
-//!   such as "taken" or "lost", needs a *look*: a fresh read of the object.
-//! * Validity counts from just before the write whose id is in the object. That may be an earlier attempt of the same call.
+//!   such as "taken" or "lost", needs a *look*: a fresh read of the record.
+//! * Validity counts from just before the write whose id is in the record. That may be an earlier attempt of the same call.
 //! * After an acquire without an answer, `give_back` writes a new version, so that the acquire cannot take effect later.
 //!
 //! `cerrojo-lab models` explores these rules, but without deletions, breaks and drift. The test program `bucket` covers the first two.
@@ -15,17 +15,17 @@ use std::time::Duration;
 use super::{
     draft::{Decision, Draft},
     format::{Holder, Record},
+    records::{Content, Key, Kind, Records},
     slot::{Known, Sighting, Slot},
     store::{Lane, Store},
 };
 use crate::{
-    Error, OwnerId, Result,
+    Error, LockName, OwnerId, Result,
     clock::{self, Instant},
     net::{
         request::{Answer, Cause, Patience, RequestError},
         write_id::WriteId,
     },
-    objects::values::Condition,
 };
 
 /// How long a holder waits for another call on its name. Then it goes on without the version that the client remembers.
@@ -42,7 +42,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// A holder writes without reading first, because its object has seldom changed since its last write.
+    /// A holder writes without reading first, because its record has seldom changed since its last write.
     pub(super) fn of_holder() -> Self {
         Self { lane: Lane::Holders, fresh_after: Instant::now(), guess_within: Duration::MAX }
     }
@@ -77,7 +77,7 @@ impl Written {
     }
 }
 
-/// A write whose outcome only a read of the object can show.
+/// A write whose outcome only a read of the record can show.
 struct Attempt<T> {
     write: WriteId,
     sent: Instant,
@@ -85,27 +85,25 @@ struct Attempt<T> {
 }
 
 /// One call under way.
-struct Change<'a, T> {
-    store: &'a Store,
-    slot: &'a Slot,
-    key: String,
+struct Change<'a, R: Records, T> {
+    store: &'a Store<R>,
+    name: &'a LockName,
     call: Call,
     patience: Patience,
     attempts: Vec<Attempt<T>>,
-    /// The object must be read before the next decision, as after a write.
+    /// The record must be read before the next decision, as after a write.
     must_look: bool,
     may_have_written: bool,
 }
 
-impl Store {
-    /// Runs `step` on the current version until it leaves the object as it is, or its draft is written.
+impl<R: Records> Store<R> {
+    /// Runs `step` on the current version until it leaves the record as it is, or its draft is written.
     pub(super) async fn change<T>(
         &self,
-        slot: &Slot,
+        slot: &Slot<R::Version>,
         call: Call,
         mut step: impl FnMut(&mut Draft<'_>) -> Decision<T>,
     ) -> Result<Changed<T>> {
-        let key = self.place.keys.lock(&slot.name);
         let (mut shared, mut own) = (None, Known::default());
         let ready = async {
             shared = match call.lane {
@@ -114,18 +112,17 @@ impl Store {
             };
             self.lane(call.lane).acquire().await
         };
-        let Ok(_permit) = clock::within(self.place.config.call_limit, ready).await else {
+        let Ok(_permit) = clock::within(self.settings.call_limit, ready).await else {
             let busy = "earlier calls still wait for their answers";
-            return Err(RequestError::new(Cause::Unreachable, busy).at(&self.place.url()));
+            return Err(RequestError::new(Cause::Unreachable, busy).at(&self.settings.url));
         };
         // The call that has the name may be writing.
-        own.has_write_under_way = true;
+        own.view.has_write_under_way = true;
         let known = shared.as_deref_mut().unwrap_or(&mut own);
-        let (patience, attempts) = (self.place.patience(), Vec::new());
+        let (patience, attempts) = (self.settings.patience(), Vec::new());
         let mut change = Change {
             store: self,
-            slot,
-            key,
+            name: &slot.name,
             call,
             patience,
             attempts,
@@ -145,32 +142,36 @@ impl Store {
     }
 }
 
-impl<T> Change<'_, T> {
-    /// Reads the object if needed, decides, and writes. `None` means that another round must read it at once.
+impl<R: Records, T> Change<'_, R, T> {
+    /// Reads the record if needed, decides, and writes. `None` means that another round must read it at once.
     async fn go_on(
         &mut self,
-        known: &mut Known,
+        known: &mut Known<R::Version>,
         step: &mut impl FnMut(&mut Draft<'_>) -> Decision<T>,
     ) -> Answer<Option<Changed<T>>> {
-        let is_fresh = |known: &Known| known.asked_at.is_some_and(|at| at >= self.call.fresh_after);
+        let is_fresh =
+            |known: &Known<_>| known.asked_at.is_some_and(|at| at >= self.call.fresh_after);
         let may_guess =
             known.asked_at.is_some_and(|at| Instant::now().since(at) < self.call.guess_within);
         if self.must_look || !(may_guess || is_fresh(known)) {
-            self.patience.bound(self.store.look(&self.key, known)).await?;
+            self.patience.bound(self.store.look(self.name, known)).await?;
             self.must_look = false;
             if let Some(changed) =
-                known.record().and_then(|record| own_write(&mut self.attempts, record))
+                known.view.record.as_ref().and_then(|record| own_write(&mut self.attempts, record))
             {
                 return Ok(Some(changed));
             }
         }
-        let mut draft = Draft::new(&self.slot.name, known, self.store.id);
+        let mut draft = Draft::new(self.name, &known.view, self.store.id);
         draft.may_have_written = self.may_have_written;
         match step(&mut draft) {
             Decision::Leave(value) if is_fresh(known) => Ok(Some(Changed { value, written: None })),
             Decision::Leave(_) => {
                 self.must_look = true;
                 Ok(None)
+            }
+            Decision::Write(_) if self.lacks_floor(known) => {
+                self.create_free().await.map(|()| None)
             }
             Decision::Write(value) => {
                 let record = draft.into_record();
@@ -179,35 +180,50 @@ impl<T> Change<'_, T> {
         }
     }
 
+    fn lacks_floor(&self, known: &Known<R::Version>) -> bool {
+        known.view.floor.is_none() && !self.store.settings.has_tokens_by_time
+    }
+
+    /// The next look has a floor. A free record grants nothing, so it does not matter when or how often this write arrives.
+    async fn create_free(&mut self) -> Answer<()> {
+        self.patience.bound(self.store.confirm()).await?;
+        let (key, free) = (Key::Of(Kind::Lock, self.name), Record::new(self.store.id));
+        self.must_look = true;
+        let content = Content::of(free.to_text());
+        self.patience.bound(self.store.records.write(key, &content, None)).await.map(drop)
+    }
+
     async fn write(
         &mut self,
-        known: &mut Known,
+        known: &mut Known<R::Version>,
         mut record: Record,
         value: T,
     ) -> Answer<Option<Changed<T>>> {
-        let is_first = known.current.is_none();
+        let is_first = known.version.is_none();
         if is_first {
             // Where the store is gone, nothing is granted.
             let time = self.patience.bound(self.store.confirm()).await?;
             record.holders.iter_mut().for_each(|holder| holder.since = time);
         }
-        let (bytes, condition) = (record.to_bytes().into(), Condition::as_read(known.version()));
+        let (key, content) = (Key::Of(Kind::Lock, self.name), Content::of(record.to_text()));
         // The flag is set before the write, since this future may be dropped.
-        let was_under_way = std::mem::replace(&mut known.has_write_under_way, true);
+        let was_under_way = std::mem::replace(&mut known.view.has_write_under_way, true);
         let sent = Instant::now();
         self.attempts.push(Attempt { write: record.write.clone(), sent, value });
-        let answer =
-            self.patience.bound(self.store.place.objects.put(&self.key, bytes, condition)).await;
+        let answer = self
+            .patience
+            .bound(self.store.records.write(key, &content, known.version.as_ref()))
+            .await;
         self.must_look = true;
         let version = answer.inspect_err(|error| {
-            known.has_write_under_way = was_under_way || error.is_unclear();
+            known.view.has_write_under_way = was_under_way || error.is_unclear();
             self.may_have_written |= error.is_unclear();
             // Refused or never sent: a look would fail in the same way.
             self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
         })?;
-        if is_first {
-            // The first token comes from `Last-Modified`, which only a read shows.
-            (self.may_have_written, known.asked_at, known.has_write_under_way) =
+        if is_first && self.store.settings.has_tokens_by_time {
+            // The first token comes from the time of the write, which only a read shows.
+            (self.may_have_written, known.asked_at, known.view.has_write_under_way) =
                 (true, None, false);
             return Ok(None);
         }
@@ -218,12 +234,13 @@ impl<T> Change<'_, T> {
     }
 
     fn failure(&self, error: RequestError) -> Error {
-        let place = match error.cause {
-            Cause::Corrupt => self.store.place.objects.url_of(&self.key),
-            _ => self.store.place.url(),
+        let settings = &self.store.settings;
+        let place = match settings.place_of.filter(|_| error.cause == Cause::Corrupt) {
+            Some(place_of) => place_of(&settings.url, self.name),
+            None => settings.url.clone(),
         };
         let is_unknown = self.may_have_written || self.must_look && !self.attempts.is_empty();
-        let place = format!("`{}` in {place}", self.slot.name);
+        let place = format!("`{}` in {place}", self.name);
         if is_unknown && error.cause != Cause::Corrupt {
             error.unknown_at(&place)
         } else {

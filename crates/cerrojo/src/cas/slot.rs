@@ -1,83 +1,94 @@
-//! What one client knows of each name: the last version of its object, and when its leases end.
+//! What one client knows of each name: the last version of its record, and when its leases end.
 //!
-//! A bucket ends nothing by itself. Each grant or renewal starts a *term*: the id of its write, and a TTL. A term has ended when this
+//! The store ends nothing by itself. Each grant or renewal starts a *term*: the id of its write, and a TTL. A term has ended when this
 //! client has seen it for its whole TTL, on its own clock. The client watches terms and not versions, so one reader's renewals do not
 //! keep a dead reader alive.
 //!
 //! With that rule alone, a new process that does not wait would never get a dead holder's lock. So a client that has not read the
-//! object for a TTL also subtracts the term's `Last-Modified` from the answer's `Date`. These may come from two of the store's
+//! record for a TTL also subtracts the time of the term's write from the time of the answer. These may come from two of the store's
 //! servers, so the client takes off a margin.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, num::NonZeroU64, sync::Arc, time::Duration};
 
 use tokio::sync::Notify;
 
 use super::format::{Holder, Record, Term};
-use crate::{
-    LockName, clock::Instant, net::write_id::WriteId, objects::values::Version,
-    runtime::mutex::Mutex,
-};
+use crate::{LockName, clock::Instant, net::write_id::WriteId, runtime::mutex::Mutex};
 
 /// The most names that are remembered beside those in use.
 const REMEMBERED_MAX: usize = 10_000;
 
-pub(super) struct Slot {
+pub(super) struct Slot<V> {
     pub(super) name: LockName,
     /// Locked for a whole call, so the calls of one client do not conflict with each other.
-    pub(super) known: tokio::sync::Mutex<Known>,
+    pub(super) known: tokio::sync::Mutex<Known<V>>,
     /// Wakes this client's waiters when it has made room itself.
     pub(super) freed: Notify,
 }
 
-#[derive(Default)]
-pub(super) struct Known {
-    /// `None`: there was no object.
-    pub(super) current: Option<(Record, Version)>,
-    /// Just before the request left that showed `current`. `None`: nothing is known.
+pub(super) struct Known<V> {
+    /// The version of the view's record.
+    pub(super) version: Option<V>,
+    /// Just before the request left that showed this version. `None`: nothing is known.
     pub(super) asked_at: Option<Instant>,
+    pub(super) view: View,
+}
+
+/// All that a decision rests on.
+#[derive(Default)]
+pub(super) struct View {
+    /// `None`: there was no record.
+    pub(super) record: Option<Record>,
+    /// The least token of the next grant, by the last look.
+    pub(super) floor: Option<NonZeroU64>,
     /// The store's time at the last look, and ours.
     pub(super) store_time: Option<(u64, Instant)>,
-    /// A write on `current`, or on any version if nothing is known, has had no clear answer, and may still arrive.
+    /// A write on this version, or on any if nothing is known, has had no clear answer, and may still arrive.
     pub(super) has_write_under_way: bool,
     pub(super) watch: Watch,
 }
 
-impl Known {
-    pub(super) fn version(&self) -> Option<&Version> {
-        self.current.as_ref().map(|(_, version)| version)
-    }
-
-    pub(super) fn record(&self) -> Option<&Record> {
-        self.current.as_ref().map(|(record, _)| record)
-    }
-
-    /// An estimate of the store's time now, for people.
+impl View {
+    /// An estimate of the store's time now.
     pub(super) fn store_secs(&self) -> Option<u64> {
         self.store_time.map(|(secs, at)| secs.saturating_add(Instant::now().since(at).as_secs()))
     }
+}
 
-    pub(super) fn learn(&mut self, current: Option<(Record, Version)>, sighting: Sighting) {
-        let is_same = self.version() == current.as_ref().map(|(_, version)| version);
-        self.has_write_under_way &= is_same || self.asked_at.is_none();
-        match &current {
-            Some((record, _)) => self.watch.see(record, sighting),
-            None => self.watch = Watch::default(),
-        }
-        (self.current, self.asked_at) = (current, Some(sighting.asked_at));
+impl<V> Default for Known<V> {
+    fn default() -> Self {
+        Self { version: None, asked_at: None, view: View::default() }
     }
 }
 
-#[derive(Default)]
-pub(super) struct Slots(Mutex<Table>);
+impl<V: PartialEq> Known<V> {
+    pub(super) fn learn(&mut self, current: Option<(Record, V)>, sighting: Sighting) {
+        let (record, version) = current.unzip();
+        self.view.has_write_under_way &= self.version == version || self.asked_at.is_none();
+        match &record {
+            Some(record) => self.view.watch.see(record, sighting),
+            None => self.view.watch = Watch::default(),
+        }
+        (self.view.record, self.version, self.asked_at) =
+            (record, version, Some(sighting.asked_at));
+    }
+}
 
-#[derive(Default)]
-struct Table {
-    slots: HashMap<LockName, Arc<Slot>>,
+pub(super) struct Slots<V>(Mutex<Table<V>>);
+
+struct Table<V> {
+    slots: HashMap<LockName, Arc<Slot<V>>>,
     left_by_last_sweep: usize,
 }
 
-impl Slots {
-    pub(super) fn of(&self, name: &LockName) -> Arc<Slot> {
+impl<V> Default for Slots<V> {
+    fn default() -> Self {
+        Self(Mutex::new(Table { slots: HashMap::new(), left_by_last_sweep: 0 }))
+    }
+}
+
+impl<V> Slots<V> {
+    pub(super) fn of(&self, name: &LockName) -> Arc<Slot<V>> {
         let mut table = self.0.lock();
         if table.slots.len() >= 2 * table.left_by_last_sweep.max(500) {
             table.sweep();
@@ -87,14 +98,14 @@ impl Slots {
     }
 }
 
-impl Table {
+impl<V> Table<V> {
     /// Forgets names that are not in use. This is safe: the client then watches their terms from the start again.
     fn sweep(&mut self) {
         let mut remembered = 0;
         self.slots.retain(|_, slot| {
-            let is_of_use = |known: &Known| !known.watch.is_empty() || known.has_write_under_way;
+            let is_of_use = |view: &View| !view.watch.is_empty() || view.has_write_under_way;
             let is_kept = remembered < REMEMBERED_MAX
-                && slot.known.try_lock().is_ok_and(|known| is_of_use(&known));
+                && slot.known.try_lock().is_ok_and(|known| is_of_use(&known.view));
             remembered += usize::from(is_kept);
             is_kept || Arc::strong_count(slot) > 1
         });
@@ -144,7 +155,7 @@ impl Watch {
 
     fn first_end(&self, term: &Term, sighting: Sighting) -> Instant {
         let time = sighting.trusted_time.filter(|_| self.is_newcomer(term, sighting.asked_at));
-        // `Last-Modified` is rounded down to a second.
+        // The time of the write is rounded down to a second.
         let end = term
             .at
             .map(|at| Duration::from_secs(at).saturating_add(Duration::from_secs(1) + term.ttl()));
@@ -184,7 +195,7 @@ mod tests {
 
     #[test]
     fn names_that_nobody_uses_are_forgotten() {
-        let (slots, name) = (Slots::default(), "kept".parse().unwrap());
+        let (slots, name) = (Slots::<()>::default(), "kept".parse().unwrap());
         let kept = slots.of(&name);
         (0..5_000).for_each(|number| drop(slots.of(&number.to_string().parse().unwrap())));
         assert!(slots.0.lock().slots.len() <= 1_000 && Arc::ptr_eq(&kept, &slots.of(&name)));

@@ -1,0 +1,186 @@
+//! What the engine asks of a store.
+
+use std::{fmt, num::NonZeroU64};
+
+use crate::{LockName, net::request::Answer};
+
+/// A store that keeps texts under keys, and replaces one only if it is as it was read.
+///
+/// * **A read sees every write that was acknowledged before it.** No cache and no replica may answer.
+/// * **A write is atomic, and durable when it is acknowledged.**
+/// * **A version never comes back,** not even after its record was deleted. No two texts of a lock are equal, so a hash of the
+///   text will do.
+/// * **Each method sends its request once.** The engine sets the time limits and retries, by the [`Cause`](super::Cause) of an
+///   error. A write may arrive late or twice, since its condition makes that harmless.
+///
+/// # Cancel safety
+///
+/// Each future may be dropped at any await.
+pub trait Records: Send + Sync + 'static {
+    /// Names one state of one record, for the condition of a write.
+    type Version: Clone + PartialEq + Send + Sync + 'static;
+
+    /// Reads a record. A missing one is no error.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    fn read(&self, key: Key<'_>) -> impl Future<Output = Answer<Look<Self::Version>>> + Send;
+
+    /// Replaces the version `old` with `new`. If `old` is `None`, it creates the record unless there is one.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError::conflict`](super::RequestError::conflict) if the record is not as `old` says, also if it was deleted.
+    fn write(
+        &self,
+        key: Key<'_>,
+        new: &Content,
+        old: Option<&Self::Version>,
+    ) -> impl Future<Output = Answer<Self::Version>> + Send;
+
+    /// Deletes a record if it still has the version `old`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Records::write`].
+    fn delete(&self, key: Key<'_>, old: &Self::Version) -> impl Future<Output = Answer<()>> + Send;
+
+    /// The next records of one kind whose names are greater than `after`, in the order of the names' bytes.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    fn list(
+        &self,
+        kind: Kind,
+        after: Option<&LockName>,
+    ) -> impl Future<Output = Answer<Page>> + Send;
+
+    /// Whether [`Records::delete`] is safe on this server. If not, nothing is deleted. Default: true.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    fn can_delete(&self) -> impl Future<Output = Answer<bool>> + Send {
+        std::future::ready(Ok(true))
+    }
+
+    /// A second that the store's clock has reached, for when a [`Look`] has none. Default: `None`, the store has no clock.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    fn now_secs(&self) -> impl Future<Output = Answer<Option<u64>>> + Send {
+        std::future::ready(Ok(None))
+    }
+}
+
+/// Names one record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Key<'a> {
+    /// The record with the store's id. It is written once.
+    Store,
+    /// The record of a lock or job.
+    Of(Kind, &'a LockName),
+}
+
+/// A name has two records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    /// Its holders and its last token.
+    Lock,
+    /// The runs of its job.
+    Job,
+}
+
+/// What one read has shown. Times are whole seconds since 1970, by the store's clock.
+#[must_use]
+pub struct Look<V> {
+    pub(super) found: Option<(String, V)>,
+    pub(super) written_secs: Option<u64>,
+    pub(super) now_secs: Option<u64>,
+    pub(super) floor: Option<NonZeroU64>,
+}
+
+impl<V> Look<V> {
+    /// The record's text and version, or `None` if it is missing.
+    pub fn new(found: Option<(String, V)>) -> Self {
+        Self { found, written_secs: None, now_secs: None, floor: None }
+    }
+
+    /// Adds the least token of the lock's next grant. A look at a lock that exists must have one.
+    ///
+    /// Tokens count up from the floor, so it keeps them rising when the record is deleted. It must exceed all tokens of the
+    /// name's deleted records. Take a revision number of the whole store, or its clock in microseconds. A store that has neither
+    /// gives 1, and its locks are never deleted.
+    ///
+    /// If the look at a missing record has no floor, the engine creates a free record and reads that.
+    pub fn with_floor(self, floor: NonZeroU64) -> Self {
+        Self { floor: Some(floor), ..self }
+    }
+
+    /// Adds when this version was written, and when it was read. The first must not be too early.
+    ///
+    /// With both, a client that does not wait can take over from a holder that died long ago.
+    pub fn with_times(self, written_secs: Option<u64>, now_secs: Option<u64>) -> Self {
+        Self { written_secs, now_secs, ..self }
+    }
+}
+
+/// Without the text, which has whole owner ids.
+impl<V> fmt::Debug for Look<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Look").field("is_found", &self.found.is_some()).finish_non_exhaustive()
+    }
+}
+
+/// The next version of a record.
+#[non_exhaustive]
+pub struct Content {
+    /// The JSON to store.
+    pub text: String,
+}
+
+impl Content {
+    pub(super) fn of(text: String) -> Self {
+        Self { text }
+    }
+}
+
+/// Without the text, which has whole owner ids.
+impl fmt::Debug for Content {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Content").finish_non_exhaustive()
+    }
+}
+
+/// A part of the list of records.
+#[derive(Debug)]
+pub struct Page {
+    /// At least one, unless the page is the last.
+    pub listed: Vec<Listed>,
+    /// Whether no record follows.
+    pub is_last: bool,
+}
+
+/// One record in a list.
+#[derive(Debug)]
+#[must_use]
+pub struct Listed {
+    pub(super) name: LockName,
+    pub(super) size_bytes: Option<u64>,
+    pub(super) written_secs: Option<u64>,
+}
+
+impl Listed {
+    /// The record of this name.
+    pub fn new(name: LockName) -> Self {
+        Self { name, size_bytes: None, written_secs: None }
+    }
+
+    /// Adds the length of the text, and when it was written. The engine then skips the records that it need not read.
+    pub fn with_details(self, size_bytes: u64, written_secs: u64) -> Self {
+        Self { size_bytes: Some(size_bytes), written_secs: Some(written_secs), ..self }
+    }
+}

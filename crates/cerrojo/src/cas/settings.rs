@@ -1,0 +1,91 @@
+//! What differs between the stores of the engine, beside their requests.
+
+use std::time::Duration;
+
+use crate::{LockName, net::request::Patience, spi::CALL_LIMIT};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The settings of an [`Engine`](super::Engine).
+#[non_exhaustive]
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The backend's [short name](crate::spi::Backend::kind).
+    pub kind: &'static str,
+    /// Names the store in messages. It must have no secret.
+    pub url: String,
+    /// A waiter's longest pause between two reads: from 5 ms to 1 hour. Default: a sixth of the holder's TTL, at most 5 s.
+    pub poll: Option<Duration>,
+    /// By how much the clocks of the store's servers may differ or jump: at most a day. `None`: they end no lease. Default: 10 s.
+    pub clock_margin: Option<Duration>,
+    /// The time limit of one call, with its retries. Default: [`CALL_LIMIT`].
+    pub call_limit: Duration,
+    /// For how long a lock must have been free before a prune deletes its record. Default: a day. A floor from a clock
+    /// would have to go back as far to repeat a token.
+    pub prune_after: Duration,
+    /// The store gives no floors. A record's first version has no token, and the time of its write stands for it.
+    pub(crate) has_tokens_by_time: bool,
+    /// Where an operator finds the record of a lock, if the name does not tell.
+    pub(crate) place_of: Option<fn(&str, &LockName) -> String>,
+}
+
+impl Settings {
+    /// The defaults, for a backend of this kind and the store at this URL.
+    #[must_use]
+    pub fn new(kind: &'static str, url: impl Into<String>) -> Self {
+        Self {
+            kind,
+            url: url.into(),
+            poll: None,
+            clock_margin: Some(Duration::from_secs(10)),
+            call_limit: CALL_LIMIT,
+            prune_after: DAY,
+            has_tokens_by_time: false,
+            place_of: None,
+        }
+    }
+
+    /// Takes the options `poll_ms`, `clock_margin_ms` and `call_limit_ms` from a URL.
+    #[cfg(any(feature = "kubernetes", feature = "object-store"))]
+    pub(crate) fn take_options(
+        &mut self,
+        options: &mut crate::net::url::UrlOptions,
+    ) -> Result<(), String> {
+        self.poll = options.number("poll_ms")?.map(Duration::from_millis).or(self.poll);
+        self.call_limit = options.call_limit(self.call_limit)?;
+        self.clock_margin = match options.take("clock_margin_ms").as_deref() {
+            None => self.clock_margin,
+            Some("off") => None,
+            Some(text) => {
+                let millis =
+                    text.parse().map_err(|_| "`clock_margin_ms` must be a number or `off`")?;
+                Some(Duration::from_millis(millis))
+            }
+        };
+        Ok(())
+    }
+
+    pub(crate) fn patience(&self) -> Patience {
+        Patience::of(self.call_limit)
+    }
+
+    /// A waiter's longest pause, before jitter.
+    pub(super) fn longest_pause(&self, holders_ttl: Duration) -> Duration {
+        self.poll.unwrap_or((holders_ttl / 6).min(Duration::from_secs(5)))
+    }
+
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let poll = self.longest_pause(Duration::MAX);
+        if !(Duration::from_millis(5)..=Duration::from_secs(3_600)).contains(&poll) {
+            return Err(format!(
+                "the pause between polls must be from 5 ms to 1 hour, not {poll:?}"
+            ));
+        }
+        match self.clock_margin {
+            Some(margin) if margin > DAY => {
+                Err(format!("the clock margin must be at most a day, not {margin:?}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
