@@ -95,7 +95,7 @@ pub(crate) fn install() -> Outcome {
     peers::install()
 }
 
-/// Installs, and also fails if the tests of an example or of S3 would be ignored.
+/// Installs, and also fails if the tests of an example, of S3 or of Kubernetes would be ignored.
 pub(crate) fn install_all() -> Outcome {
     install()?;
     conda::FOR_TESTS.iter().try_for_each(conda::Set::require)

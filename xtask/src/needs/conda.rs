@@ -19,7 +19,7 @@ pub(crate) struct Set {
     purpose: &'static str,
 }
 
-pub(super) const FOR_TESTS: [Set; 2] = [
+pub(super) const FOR_TESTS: [Set; 3] = [
     Set {
         folder: "conda",
         packages: &["go-nocgo=1.26.3", "dotnet-sdk=8.0.408", "shellcheck=0.11.0"],
@@ -29,6 +29,11 @@ pub(super) const FOR_TESTS: [Set; 2] = [
         folder: "minio",
         packages: &["minio-server=2025.01.20.14.49.07"],
         purpose: "MinIO, for the tests of S3",
+    },
+    Set {
+        folder: "kubernetes",
+        packages: &["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"],
+        purpose: "the API server, the scheduler and kubectl, for the tests of Kubernetes",
     },
 ];
 pub(super) const SEAWEEDFS: Set = Set {
