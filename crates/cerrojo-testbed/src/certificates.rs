@@ -100,7 +100,8 @@ impl Certificates {
     }
 
     fn sign(&self, by: &Authority, name: &str, names: &[String]) -> io::Result<()> {
-        let (certificate, key) = signed(by, name, names).map_err(io::Error::other)?;
+        let (certificate, key) =
+            params(name, names).and_then(|wanted| signed(by, wanted)).map_err(io::Error::other)?;
         fs::write(self.path(format!("{name}.pem")), certificate)?;
         fs::write(self.path(format!("{name}.key")), key)
     }
@@ -110,11 +111,11 @@ impl Certificates {
     }
 }
 
-type Authority = CertifiedIssuer<'static, KeyPair>;
+pub(crate) type Authority = CertifiedIssuer<'static, KeyPair>;
 
 const AUTHORITY: &str = "testbed authority";
 
-fn authority() -> Result<Authority, rcgen::Error> {
+pub(crate) fn authority() -> Result<Authority, rcgen::Error> {
     CertifiedIssuer::self_signed(authority_params(AUTHORITY)?, KeyPair::generate()?)
 }
 
@@ -137,8 +138,10 @@ fn certified_again(authority: &Authority) -> Result<(String, String), rcgen::Err
 
 /// A certificate and its key. It is good for both sides of a connection, since a replica presents its server certificate as a
 /// client.
-fn signed(by: &Authority, name: &str, names: &[String]) -> Result<(String, String), rcgen::Error> {
-    let mut wanted = params(name, names)?;
+pub(crate) fn signed(
+    by: &Authority,
+    mut wanted: CertificateParams,
+) -> Result<(String, String), rcgen::Error> {
     wanted.use_authority_key_identifier_extension = true;
     wanted.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     wanted.extended_key_usages =
@@ -147,7 +150,7 @@ fn signed(by: &Authority, name: &str, names: &[String]) -> Result<(String, Strin
     Ok((wanted.signed_by(&key, by)?.pem(), key.serialize_pem()))
 }
 
-fn params(name: &str, names: &[String]) -> Result<CertificateParams, rcgen::Error> {
+pub(crate) fn params(name: &str, names: &[String]) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)

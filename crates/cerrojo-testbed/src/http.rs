@@ -3,6 +3,7 @@
 mod relay;
 mod server;
 
+pub(crate) use self::server::await_input;
 pub use self::{
     relay::{Fault, Relay},
     server::{HttpServer, Request, Response},

@@ -19,6 +19,9 @@
 //! | [`EtcdCluster`] | three of that kind that agree on a leader: cut off from each other, restored |
 //! | [`EtcdGrpcProxy`] | etcd's own proxy in front of a server |
 //! | [`BucketServer`] | a private S3, Google or Azure with one bucket: frozen, killed, with a wrong clock, or a rate limit |
+//! | [`KubeCluster`] | a private API server of Kubernetes on its own etcd: frozen, killed, restarted, restored, with users |
+//! | [`KubePod`] | what a program sees of that cluster from inside a pod |
+//! | [`KubeScheduler`] | a real client-go that competes for a Lease |
 //! | [`Certificates`] | a throw-away authority, a server's and a client's certificate |
 //! | [`Nginx`] | a private nginx in front of HTTP servers |
 //! | [`Proxy`] | a TCP proxy in front of a server: delays, holds, drops, cuts, resets, refuses, while it runs |
@@ -38,6 +41,7 @@ mod daemon;
 mod disk;
 mod etcd;
 mod http;
+mod kubernetes;
 mod links;
 mod need;
 mod nginx;
@@ -58,6 +62,9 @@ pub use certificates::{Certificates, Recipe};
 pub use disk::Disk;
 pub use etcd::{EtcdBuilder, EtcdCluster, EtcdGrpcProxy, EtcdServer};
 pub use http::{Fault, HttpServer, Relay, Request, Response};
+pub use kubernetes::{
+    KubeBuilder, KubeCluster, KubePod, KubeScheduler, KubeSchedulerBuilder, KubeUser,
+};
 pub use links::Traffic;
 pub use need::{Need, need, need_namespaces};
 pub use nginx::Nginx;

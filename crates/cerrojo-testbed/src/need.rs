@@ -35,13 +35,21 @@ const POSTGRESQL: &str = "/usr/lib/postgresql";
 /// Where Debian has servers: on the `PATH` of root only, or on nobody's.
 const SERVERS: [&str; 2] = ["/usr/sbin", "/usr/share/zookeeper/bin"];
 
+pub(crate) const KUBE_APISERVER: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/programs/kubernetes/bin/kube-apiserver");
+pub(crate) const KUBE_SCHEDULER: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/programs/kubernetes/bin/kube-scheduler");
+pub(crate) const KUBECTL: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/programs/kubernetes/bin/kubectl");
+
 /// Looks for `program` on the `PATH`, and in Debian's folders for servers.
 ///
-/// MinIO and SeaweedFS need `micromamba`, which a user may lack. They are never required here: the CI check looks for MinIO
-/// itself.
+/// MinIO, SeaweedFS and Kubernetes need `micromamba`, which a user may lack. They are never required here: the CI check looks
+/// for MinIO and Kubernetes itself.
 #[must_use]
 pub fn need(program: &str) -> Need {
-    let is_from_conda = [Cloud::S3, Cloud::SeaweedFs].map(Cloud::program).contains(&program);
+    let is_from_conda = [Cloud::S3, Cloud::SeaweedFs].map(Cloud::program).contains(&program)
+        || [KUBE_APISERVER, KUBE_SCHEDULER, KUBECTL].contains(&program);
     decide(find(program).is_some(), is_required() && !is_from_conda)
 }
 

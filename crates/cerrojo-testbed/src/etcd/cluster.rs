@@ -1,15 +1,14 @@
 //! A cluster of three etcd servers, whose members can be isolated, and restored from a snapshot.
 
-use std::{fs, io, path::PathBuf, process::Command, time::Duration};
+use std::{io, process::Command, time::Duration};
 
 use super::{
     ctl,
-    server::{EtcdBuilder, EtcdServer, Ports, Route, Status, socket_name, spelled},
+    server::{EtcdBuilder, EtcdServer, Ports, Route, Status, socket_name},
 };
 use crate::{
     backup::Backup,
     links::{Links, Traffic, pairs},
-    need::find,
     proxy::{Proxy, Reception},
     time::await_that,
 };
@@ -166,10 +165,7 @@ impl EtcdCluster {
     ///
     /// As [`leader`](Self::leader) and [`etcdctl`](Self::etcdctl).
     pub fn back_up(&self) -> io::Result<Backup> {
-        let (backup, leader) = (Backup::new()?, self.nodes.get(self.leader()?));
-        let leader = leader.ok_or(io::ErrorKind::NotFound)?;
-        leader.etcdctl(&["snapshot", "save", &spelled(&backup.data())])?;
-        Ok(backup)
+        self.nodes.get(self.leader()?).ok_or(io::ErrorKind::NotFound)?.back_up()
     }
 
     /// Kills all nodes, ends every isolation, and starts them on the same ports from the snapshot. Returns once all serve
@@ -181,7 +177,7 @@ impl EtcdCluster {
     pub fn restore(&self, backup: &Backup) -> io::Result<()> {
         self.nodes.iter().try_for_each(EtcdServer::kill)?;
         self.links.clear()?;
-        self.nodes.iter().try_for_each(|node| restore_snapshot(node, backup))?;
+        self.nodes.iter().try_for_each(|node| node.replace_data(backup))?;
         self.nodes.iter().try_for_each(enter)?;
         self.await_complete()
     }
@@ -215,28 +211,4 @@ fn link(nodes: &[EtcdServer]) -> io::Result<Links> {
 fn enter(node: &EtcdServer) -> io::Result<()> {
     node.spawn()?;
     node.await_peer()
-}
-
-/// The flags of a member that its restored data must agree with.
-const IDENTITY: [&str; 3] = ["--name=", "--initial-cluster=", "--initial-advertise-peer-urls="];
-
-/// Replaces the data of a member that does not run.
-fn restore_snapshot(node: &EtcdServer, backup: &Backup) -> io::Result<()> {
-    let data = node.folder().join("data");
-    if data.exists() {
-        fs::remove_dir_all(&data)?;
-    }
-    let mut command = match etcdutl() {
-        Some(program) => Command::new(program),
-        None => node.etcdctl_command(&[])?,
-    };
-    command.args(["snapshot", "restore"]).arg(backup.data()).arg("--data-dir").arg(data);
-    let is_identity = |flag: &&String| IDENTITY.iter().any(|name| flag.starts_with(name));
-    ctl::run(command.args(node.arguments().iter().filter(is_identity))).map(drop)
-}
-
-/// The program `etcdutl`, which came with 3.5. From 3.6 on, `etcdctl` cannot restore. Only the one beside `etcd` surely has the
-/// server's version.
-fn etcdutl() -> Option<PathBuf> {
-    Some(find("etcd")?.with_file_name("etcdutl")).filter(|program| program.is_file())
 }

@@ -16,7 +16,8 @@ use super::{
     http,
 };
 use crate::{
-    certificates::Certificates, daemon::Daemon, need::find, port::Port, sweeper::temporary_folder,
+    backup::Backup, certificates::Certificates, daemon::Daemon, need::find, port::Port,
+    sweeper::temporary_folder,
 };
 
 /// A private `etcd` with a folder of its own, on ports of its own, killed when dropped.
@@ -187,8 +188,26 @@ impl EtcdServer {
         self.await_peer()
     }
 
-    pub(super) fn arguments(&self) -> &[String] {
-        &self.arguments
+    /// Saves a snapshot.
+    pub(crate) fn back_up(&self) -> io::Result<Backup> {
+        let backup = Backup::new()?;
+        self.etcdctl(&["snapshot", "save", &spelled(&backup.data())])?;
+        Ok(backup)
+    }
+
+    /// Replaces the data of a server that does not run.
+    pub(crate) fn replace_data(&self, backup: &Backup) -> io::Result<()> {
+        let data = self.folder().join("data");
+        if data.exists() {
+            fs::remove_dir_all(&data)?;
+        }
+        let mut command = match etcdutl() {
+            Some(program) => Command::new(program),
+            None => self.etcdctl_command(&[])?,
+        };
+        command.args(["snapshot", "restore"]).arg(backup.data()).arg("--data-dir").arg(data);
+        let is_identity = |flag: &&String| IDENTITY.iter().any(|name| flag.starts_with(name));
+        ctl::run(command.args(self.arguments.iter().filter(is_identity))).map(drop)
     }
 
     pub(super) fn peer_port(&self) -> u16 {
@@ -244,6 +263,15 @@ impl EtcdServer {
     fn log_path(&self) -> PathBuf {
         self.folder().join("log")
     }
+}
+
+/// The flags of a member that its restored data must agree with.
+const IDENTITY: [&str; 3] = ["--name=", "--initial-cluster=", "--initial-advertise-peer-urls="];
+
+/// The program `etcdutl`, which came with 3.5. From 3.6 on, `etcdctl` cannot restore. Only the one beside `etcd` surely has the
+/// server's version.
+fn etcdutl() -> Option<PathBuf> {
+    Some(find("etcd")?.with_file_name("etcdutl")).filter(|program| program.is_file())
 }
 
 /// Where a member listens.

@@ -15,6 +15,8 @@ pub enum Fault {
     None,
     /// The request is answered with this status, and not passed on.
     Refused(u16),
+    /// The request is answered with 429 and a `Retry-After` of so many seconds, as Kubernetes does it, and not passed on.
+    Throttled(u32),
     /// The request is answered with this status and this body, and not passed on. A body that begins with `<html>` gets a web
     /// page's headers, and one that begins with `file:` those of a text file.
     Answered(u16, &'static str),
@@ -41,6 +43,8 @@ struct State {
 }
 
 /// An HTTP proxy in front of one server on 127.0.0.1.
+///
+/// The answer to a [watch](Request::is_watch) is passed on as it comes, until either side closes its connection.
 pub struct Relay {
     server: HttpServer,
     to: u16,
@@ -111,6 +115,15 @@ fn pass_on(mut request: Request, to: u16, state: &Mutex<State>) -> Option<Respon
     };
     match fault {
         Fault::Refused(status) => return Some(Response::error(status, "Planted")),
+        Fault::Throttled(seconds) => {
+            let headers =
+                [("retry-after", seconds.to_string()), ("content-type", "text/plain".to_owned())];
+            return Some(Response::new(
+                429,
+                &headers,
+                "Too many requests, please try again later.\n",
+            ));
+        }
         Fault::Answered(status, body) => {
             let kind = if body.starts_with("<html>") { "text/html" } else { "text/plain" };
             let of_file = [("content-type", kind.to_owned()), ("etag", "\"page\"".to_owned())];

@@ -5,9 +5,12 @@
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
     net::{Ipv4Addr, TcpListener, TcpStream},
+    os::fd::AsFd,
     sync::{Arc, Weak},
     thread,
 };
+
+use rustix::event::{PollFd, PollFlags, poll};
 
 use crate::daemon::LIMIT;
 
@@ -59,10 +62,33 @@ fn serve(mut stream: &TcpStream, handler: &Weak<Handler>) -> io::Result<()> {
         };
         let response = if is_last { response.closing() } else { response };
         stream.write_all(&response.bytes)?;
+        if let Some(rest) = &response.rest {
+            return stream_on(rest, stream, handler);
+        }
         if response.is_last {
             return Ok(());
         }
     }
+}
+
+/// Copies an endless answer, until either side closes its connection or the server is dropped.
+fn stream_on(mut from: &TcpStream, mut to: &TcpStream, handler: &Weak<Handler>) -> io::Result<()> {
+    let mut buffer = [0; 16 << 10];
+    // A client sends nothing during an answer. So its socket is readable only when it has left.
+    while await_input([from, to])? == [true, false] && handler.strong_count() > 0 {
+        match from.read(&mut buffer)? {
+            0 => break,
+            count => to.write_all(buffer.get(..count).unwrap_or_default())?,
+        }
+    }
+    Ok(())
+}
+
+/// Waits until a socket has bytes to read or is closed, and says which ones do.
+pub(crate) fn await_input(sockets: [&TcpStream; 2]) -> io::Result<[bool; 2]> {
+    let mut polled = sockets.map(|socket| PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN));
+    rustix::io::retry_on_intr(|| poll(&mut polled, None))?;
+    Ok(polled.map(|socket| !socket.revents().is_empty()))
 }
 
 impl Drop for HttpServer {
@@ -118,6 +144,13 @@ impl Request {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
+    /// Whether this is a watch of Kubernetes, whose answer does not end.
+    #[must_use]
+    pub fn is_watch(&self) -> bool {
+        let query = self.target.split_once('?').map_or("", |(_, query)| query);
+        query.split('&').any(|pair| ["watch=true", "watch=1"].contains(&pair))
+    }
+
     pub(super) fn read(from: &mut impl BufRead) -> io::Result<Self> {
         let mut lines = from.by_ref().lines();
         let first = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
@@ -134,7 +167,8 @@ impl Request {
         from.read_exact(&mut request.body).map(|()| request)
     }
 
-    /// Sends the request to this port of 127.0.0.1, on a connection of its own.
+    /// Sends the request to this port of 127.0.0.1, on a connection of its own. For a [watch](Self::is_watch) that is
+    /// accepted, it returns once the headers have come.
     ///
     /// # Errors
     ///
@@ -153,6 +187,9 @@ impl Request {
         // SeaweedFS does not always close the connection after its answer.
         let mut buffer = [0; 16 << 10];
         while !is_whole(&bytes) {
+            if self.is_watch() && bytes.starts_with(b"HTTP/1.1 200") && head_end(&bytes).is_some() {
+                return Ok(Response { bytes, rest: Some(Arc::new(stream)), is_last: true });
+            }
             match stream.read(&mut buffer) {
                 Ok(0) => break,
                 Ok(count) => bytes.extend(buffer.iter().take(count)),
@@ -160,14 +197,19 @@ impl Request {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Response { bytes, is_last: true })
+        Ok(Response { bytes, rest: None, is_last: true })
     }
+}
+
+/// Where the body of a response begins.
+fn head_end(bytes: &[u8]) -> Option<usize> {
+    bytes.windows(4).position(|four| four == b"\r\n\r\n").map(|at| at + 4)
 }
 
 /// Whether these bytes are a response that shows its own end.
 fn is_whole(bytes: &[u8]) -> bool {
-    let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") else { return false };
-    let (head, body) = bytes.split_at(end + 4);
+    let Some(end) = head_end(bytes) else { return false };
+    let (head, body) = bytes.split_at(end);
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     let header = |name| head.lines().find_map(|line| Some(line.strip_prefix(name)?.trim()));
     match (header("content-length:"), header("transfer-encoding:")) {
@@ -181,6 +223,8 @@ fn is_whole(bytes: &[u8]) -> bool {
 #[derive(Clone, Debug)]
 pub struct Response {
     pub(super) bytes: Vec<u8>,
+    /// The connection on which the answer to a watch goes on.
+    rest: Option<Arc<TcpStream>>,
     /// Whether the connection is closed after this response.
     is_last: bool,
 }
@@ -193,7 +237,7 @@ impl Response {
             headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let head =
             format!("HTTP/1.1 {status} \r\n{lines}content-length: {}\r\n\r\n", body.as_ref().len());
-        Self { bytes: [head.as_bytes(), body.as_ref()].concat(), is_last: false }
+        Self { bytes: [head.as_bytes(), body.as_ref()].concat(), rest: None, is_last: false }
     }
 
     /// An error as object stores send it.
@@ -212,8 +256,25 @@ impl Response {
     /// What follows the headers.
     #[must_use]
     pub fn body(&self) -> &[u8] {
-        let end = self.bytes.windows(4).position(|four| four == b"\r\n\r\n");
-        end.and_then(|end| self.bytes.get(end + 4..)).unwrap_or_default()
+        head_end(&self.bytes).and_then(|end| self.bytes.get(end..)).unwrap_or_default()
+    }
+
+    /// The body, without the lengths of its chunks if it has any.
+    pub(crate) fn content(&self) -> io::Result<Vec<u8>> {
+        let (head, mut body) = self.bytes.split_at(head_end(&self.bytes).unwrap_or_default());
+        if !String::from_utf8_lossy(head).to_ascii_lowercase().contains("transfer-encoding:") {
+            return Ok(body.to_vec());
+        }
+        let mut content = Vec::new();
+        loop {
+            let mut line = String::new();
+            body.read_line(&mut line)?;
+            match u64::from_str_radix(line.trim_end(), 16).map_err(io::Error::other)? {
+                0 => return Ok(content),
+                length => body.by_ref().take(length).read_to_end(&mut content)?,
+            };
+            body.read_exact(&mut [0; 2])?;
+        }
     }
 
     /// The response's status code, or 0 if it has none.
