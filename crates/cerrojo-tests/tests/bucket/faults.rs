@@ -2,7 +2,8 @@
 
 use cerrojo::{
     Break, ErrorKind, Instant, Locker, Share,
-    spi::{Backend, Inspect, Lease},
+    backend::bucket::{Bucket, BucketLease},
+    spi::{Backend, Inspect, Lease, Request},
 };
 use cerrojo_testbed::{BucketServer, Cloud, Fault};
 use cerrojo_tests::{
@@ -110,13 +111,19 @@ async fn a_repeated_break_does_not_hit_the_next_holder(site: Site) -> Outcome {
     let (has_entered, entered) = std::sync::mpsc::channel::<()>();
     site.relay.follow(after_a_lost_reply(entered));
     let next = async {
-        let next = granted(&other, &request().with_wait(LONG)).await;
+        let next = granted_once_free(&other, &request()).await;
         drop(has_entered);
         next
     };
     let (broken, next) = tokio::join!(operator.break_lock(&name, Break::Now), next);
     assert_eq!(broken?.map(|holder| holder.owner), Some(first.owner().short()));
     Ok(next?.renew().await?)
+}
+
+/// Waits without a place in the queue. To take one would change the object, and fail the write whose answer is to be lost.
+async fn granted_once_free(client: &Bucket, request: &Request) -> Outcome<BucketLease> {
+    until("it is free", async || Ok(client.holder(request.name()).await?.is_none())).await?;
+    granted(client, request).await
 }
 
 /// Loses the answer to the first write, and holds the next request back until `until` is closed.
@@ -173,7 +180,7 @@ async fn a_release_whose_answer_is_lost_is_never_reported_as_a_loss(site: Site) 
     let (has_entered, entered) = std::sync::mpsc::channel::<()>();
     site.relay.follow(after_a_lost_reply(entered));
     let next = async {
-        let next = granted(&other, &request().with_share(Share::Shared).with_wait(LONG)).await;
+        let next = granted_once_free(&other, &request().with_share(Share::Shared)).await;
         drop(has_entered);
         next
     };
@@ -186,7 +193,7 @@ async fn a_release_whose_answer_is_lost_is_never_reported_as_a_loss(site: Site) 
     let (has_left, left) = std::sync::mpsc::channel::<()>();
     site.relay.follow(after_a_lost_reply(left));
     let next = async {
-        granted(&other, &request().with_wait(LONG)).await?.release().await?;
+        granted_once_free(&other, &request()).await?.release().await?;
         drop(has_left);
         Outcome::Ok(())
     };

@@ -74,11 +74,21 @@ impl Harness for BucketHarness {
         }
     }
 
-    /// A bucket lacks `Fifo`, `ListsWaiters` and `Push`.
+    /// A bucket lacks `Push`.
     fn capabilities(&self) -> Capabilities {
         use Capability::*;
-        let always =
-            [Fenced, NamesHolder, PromisesStand, OutlivesRuntime, Readers, Permits, Explains, Jobs];
+        let always = [
+            Fenced,
+            NamesHolder,
+            PromisesStand,
+            OutlivesRuntime,
+            Readers,
+            Permits,
+            Explains,
+            Jobs,
+            Fifo,
+            ListsWaiters,
+        ];
         let processes = (self.place != Place::Memory).then_some(Processes);
         let sever = (self.place != Place::Folder).then_some(Sever);
         // Two clients, each with 32 connections in use or idle and as many being made. The proxy has two ends of each, the server one.

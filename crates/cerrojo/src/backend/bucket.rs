@@ -15,7 +15,7 @@
 //! # }
 //! ```
 //!
-//! A bucket has no queue and sends no notifications. Waiters poll, and enter in no order.
+//! A bucket sends no notifications, so waiters poll.
 //! `docs/backends/bucket.md` has the URL, the credentials and the costs. The locks are those of [`cas`](crate::cas). In the
 //! source, `bucket/keys.rs` describes the stored objects.
 

@@ -1,6 +1,6 @@
 //! The engine, as the keeper sees it.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use super::{
     change::Call,
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     Activity, Break, HolderInfo, JobInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    WaiterInfo,
     net::request::RequestError,
     runtime::mutex::Mutex,
     spi::{Acquired, Backend, Inspect, JobChange, JobChanged, Request},
@@ -101,9 +102,12 @@ impl<R: Records> Backend for Engine<R> {
         free(&self.store, &self.store.slots.of(name), |draft| {
             // Beside an exclusive holder, the other client was only waiting.
             let may_arrive = draft.has_write_under_way() || is_blind && !draft.is_taken();
+            draft.queue.leave(owner, None);
             match draft.release(Whose::owner(owner)) {
                 // An acquire that is still on its way then finds another version.
-                Decision::Leave(was_held) if may_arrive => Decision::Write(was_held),
+                Decision::Leave(was_held) if may_arrive || draft.queue.is_changed() => {
+                    Decision::Write(was_held)
+                }
                 decision => decision,
             }
         })
@@ -153,10 +157,6 @@ impl<R: Records> Backend for Engine<R> {
             .value
     }
 
-    fn stand_back(&self, ttl: Ttl) -> Duration {
-        waiting::time_to_win(self.store.settings.longest_pause(ttl.get()))
-    }
-
     async fn anew(&self) -> Result<Option<Self>> {
         Ok(Some(Self { store: self.store.successor().into() }))
     }
@@ -186,6 +186,14 @@ impl<R: Records> Inspect for Engine<R> {
         when: Break,
     ) -> Result<Option<HolderInfo>> {
         self.store.break_holders(name, Some(holder), when).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        self.store.waiters(name).await
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.store.break_waiter(name, waiter).await
     }
 
     async fn prune(&self) -> Result<u64> {

@@ -52,6 +52,11 @@ impl Call {
         Self { lane: Lane::Others, fresh_after, guess_within: Duration::from_secs(1) }
     }
 
+    /// For a waiter that has just learnt the current version. An answer that writes nothing may rest on that.
+    pub(super) fn from_memory() -> Self {
+        Self { guess_within: Duration::MAX, ..Self::of_newcomer(Instant::from_nanos(0)) }
+    }
+
     pub(super) fn with_a_look() -> Self {
         Self { guess_within: Duration::ZERO, ..Self::of_newcomer(Instant::now()) }
     }
@@ -94,6 +99,7 @@ struct Change<'a, R: Records, T> {
     /// The record must be read before the next decision, as after a write.
     must_look: bool,
     may_have_written: bool,
+    is_throttled: bool,
 }
 
 impl<R: Records> Store<R> {
@@ -128,6 +134,7 @@ impl<R: Records> Store<R> {
             attempts,
             must_look: false,
             may_have_written: false,
+            is_throttled: false,
         };
         loop {
             let error = match change.go_on(known, &mut step).await {
@@ -163,7 +170,7 @@ impl<R: Records, T> Change<'_, R, T> {
             }
         }
         let mut draft = Draft::new(self.name, &known.view, self.store.id);
-        draft.may_have_written = self.may_have_written;
+        (draft.may_have_written, draft.is_throttled) = (self.may_have_written, self.is_throttled);
         match step(&mut draft) {
             Decision::Leave(value) if is_fresh(known) => Ok(Some(Changed { value, written: None })),
             Decision::Leave(_) => {
@@ -189,7 +196,7 @@ impl<R: Records, T> Change<'_, R, T> {
         self.patience.bound(self.store.confirm()).await?;
         let (key, free) = (Key::Of(Kind::Lock, self.name), Record::new(self.store.id));
         self.must_look = true;
-        let content = Content::of(free.to_text());
+        let content = Content::of_lock(&free);
         self.patience.bound(self.store.records.write(key, &content, None)).await.map(drop)
     }
 
@@ -205,7 +212,7 @@ impl<R: Records, T> Change<'_, R, T> {
             let time = self.patience.bound(self.store.confirm()).await?;
             record.holders.iter_mut().for_each(|holder| holder.since = time);
         }
-        let (key, content) = (Key::Of(Kind::Lock, self.name), Content::of(record.to_text()));
+        let (key, content) = (Key::Of(Kind::Lock, self.name), Content::of_lock(&record));
         // The flag is set before the write, since this future may be dropped.
         let was_under_way = std::mem::replace(&mut known.view.has_write_under_way, true);
         let sent = Instant::now();
@@ -218,6 +225,7 @@ impl<R: Records, T> Change<'_, R, T> {
         let version = answer.inspect_err(|error| {
             known.view.has_write_under_way = was_under_way || error.is_unclear();
             self.may_have_written |= error.is_unclear();
+            self.is_throttled |= error.cause == Cause::RateLimited;
             // Refused or never sent: a look would fail in the same way.
             self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
         })?;
@@ -228,7 +236,10 @@ impl<R: Records, T> Change<'_, R, T> {
             return Ok(None);
         }
         let changed = own_write(&mut self.attempts, &record);
-        let sighting = Sighting { asked_at: sent, answered_at: Instant::now(), trusted_time: None };
+        let sighting = Sighting {
+            is_full: self.store.settings.is_full(&content.text),
+            ..Sighting::after(sent)
+        };
         known.learn(Some((record, version)), sighting);
         Ok(changed)
     }

@@ -4,13 +4,14 @@ use std::{num::NonZeroU64, time::Duration};
 
 use super::{
     format::{Holder, Record, Term},
+    queue::{Asker, Queue},
     slot::View,
 };
 use crate::{
-    Activity, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    Activity, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo,
     clock::Instant,
     net::write_id::WriteId,
-    spi::{Admission, Load, Request, no_downgrade, not_held, other_total},
+    spi::{Admission, Load, Refusal, Request, no_downgrade, not_held, other_total},
 };
 
 /// How many earlier terms with longer TTLs a holder keeps. Beyond that, the two earliest are merged.
@@ -46,13 +47,39 @@ impl Whose {
     }
 }
 
+/// Whether a request waits if it cannot enter.
+#[derive(Clone, Copy)]
+pub(super) enum Stay {
+    No,
+    Yes { answer_limit: Duration, may_join: bool },
+}
+
+/// What has become of a request.
+pub(super) enum Turn {
+    Granted,
+    Blocked(Box<Blocked>),
+    /// An operator has removed it from the queue.
+    Removed,
+}
+
 /// Why a request has to wait.
 pub(super) struct Blocked {
-    pub(super) holder: Option<HolderInfo>,
-    /// The earliest end of a lease, unless it is renewed.
-    pub(super) ends_at: Instant,
-    /// The shortest TTL of a holder.
+    holder: Option<HolderInfo>,
+    waiter: Option<WaiterInfo>,
+    /// How many waiters are before it.
+    pub(super) place: usize,
+    /// The earliest end of a term after which the request would write, unless the record changes.
+    pub(super) acts_at: Option<Instant>,
+    /// The shortest TTL of a holder, or else the request's.
     pub(super) ttl: Duration,
+    /// The [number](View::number) of the version that has blocked it.
+    pub(super) seen: u64,
+}
+
+impl Blocked {
+    pub(super) fn into_refusal(self) -> Refusal {
+        Refusal::by(self.holder).behind(self.waiter)
+    }
 }
 
 pub(super) struct Draft<'a> {
@@ -61,9 +88,12 @@ pub(super) struct Draft<'a> {
     /// Without the holders whose leases have ended.
     record: Record,
     ended: Vec<Holder>,
+    pub(super) queue: Queue<'a>,
     now: Instant,
     /// An earlier write of this call may have been made, although the record does not show it.
     pub(super) may_have_written: bool,
+    /// The store has refused a write of this call because of its rate.
+    pub(super) is_throttled: bool,
 }
 
 impl<'a> Draft<'a> {
@@ -73,40 +103,81 @@ impl<'a> Draft<'a> {
         let (live, ended) = all.into_iter().partition(|holder| now < view.watch.end_of(holder));
         (record.token, record.holders) = (view.record.as_ref().and_then(|old| old.token), live);
         record.released = view.record.as_ref().and_then(|old| old.released.clone());
-        Self { name, view, record, ended, now, may_have_written: false }
+        let queue = Queue::new(view, record.write.clone(), now);
+        Self { name, view, record, ended, queue, now, may_have_written: false, is_throttled: false }
     }
 
-    pub(super) fn into_record(self) -> Record {
-        let name = (!self.record.holders.is_empty()).then(|| self.name.to_string());
-        Record { name, ..self.record }
+    pub(super) fn into_record(mut self) -> Record {
+        self.queue.call_those_that_fit(&self.record.holders);
+        let record = Record { waiters: self.queue.into_waiters(), ..self.record };
+        Record { name: (!record.is_free()).then(|| self.name.to_string()), ..record }
     }
 
-    /// Grants, or renews what the owner has.
-    pub(super) fn acquire(&mut self, request: &Request) -> Decision<Result<Option<Blocked>>> {
-        let (owner, share) = (request.owner(), request.share());
+    /// Grants, or renews what the owner has. Otherwise the request does its part for the queue, and stays in it or leaves.
+    pub(super) fn acquire(
+        &mut self,
+        request: &Request,
+        asker: Asker,
+        stay: Stay,
+    ) -> Decision<Result<Turn>> {
+        let Asker { owner, share } = asker;
         if let Decision::Write(Ok(())) = self.renew(Whose::owner(owner), request.ttl()) {
-            return Decision::Write(Ok(None));
+            return Decision::Write(Ok(Turn::Granted));
         }
+        if self.queue.has_removed(asker) {
+            self.queue.leave(owner, Some(share));
+            return Decision::Write(Ok(Turn::Removed));
+        }
+        let has_evicted = self.evict(Some(asker));
         // A broken lease of the same owner must end first.
         let held =
             |holder: &Holder| if holder.owner == owner { Share::Exclusive } else { holder.share };
-        match self.record.holders.iter().map(held).collect::<Load>().admits(share) {
-            Admission::Enter => {
-                self.grant(request);
-                Decision::Write(Ok(None))
-            }
-            Admission::Wait => Decision::Leave(Ok(Some(self.blocked()))),
-            Admission::OtherTotal(total) => {
-                Decision::Leave(Err(other_total(self.name, share, total)))
-            }
+        let held: Load = self.record.holders.iter().map(held).collect();
+        let has_place = self.queue.has(asker);
+        let has_room = has_place || !self.view.is_full || self.record.holders.is_empty();
+        let admission = self.queue.admits(held, asker);
+        if admission == Admission::Enter && has_room {
+            self.grant(request, owner);
+            return Decision::Write(Ok(Turn::Granted));
         }
+        if has_evicted {
+            self.queue.call_those_before(asker);
+        }
+        self.queue.call_the_blocker(held, asker);
+        match stay {
+            Stay::Yes { answer_limit, may_join }
+                if !matches!(admission, Admission::OtherTotal(_)) =>
+            {
+                if has_place || may_join && !self.is_throttled {
+                    self.queue.stay(asker, answer_limit, request.identity());
+                }
+            }
+            _ => self.queue.leave(owner, Some(share)),
+        }
+        self.queue.call_those_that_fit(&self.record.holders);
+        let turn = match admission {
+            Admission::OtherTotal(total) => Err(other_total(self.name, share, total)),
+            _ => Ok(Turn::Blocked(self.blocked(held, asker, request.ttl()).into())),
+        };
+        Decision::write_if(self.queue.is_changed(), turn)
     }
 
-    fn grant(&mut self, request: &Request) {
+    /// Removes the waiters that have ignored a call, but never the asker. Says whether one of them had a place.
+    pub(super) fn evict(&mut self, asker: Option<Asker>) -> bool {
+        // A client that watches a term sees its end up to 1 % late.
+        let end_secs =
+            |term: &Term| Some(term.at?.saturating_add((term.ttl() * 101 / 100).as_secs() + 1));
+        let ends = self.ended.iter().flat_map(Holder::terms).filter_map(end_secs);
+        let free_since = self.view.written_secs.map(|written| ends.fold(written, u64::max));
+        self.queue.evict(&self.record.holders, free_since, asker)
+    }
+
+    fn grant(&mut self, request: &Request, owner: OwnerId) {
+        self.queue.leave(owner, None);
         let next = self.record.token.map(|token| token.saturating_add(1));
         self.record.token = next.max(self.view.floor);
         self.record.holders.push(Holder {
-            owner: request.owner(),
+            owner,
             token: self.record.token,
             share: request.share(),
             closing: false,
@@ -122,15 +193,16 @@ impl<'a> Draft<'a> {
         Term { write: self.record.write.clone(), ttl_ms, at: None }
     }
 
-    fn blocked(&self) -> Blocked {
+    fn blocked(&self, held: Load, asker: Asker, asked: Ttl) -> Blocked {
         let holders = || self.record.holders.iter();
+        let ends = holders().map(|holder| self.view.watch.end_of(holder));
         Blocked {
             holder: self.holders().next(),
-            ends_at: holders()
-                .map(|holder| self.view.watch.end_of(holder))
-                .min()
-                .unwrap_or(self.now),
-            ttl: holders().map(|holder| holder.term.ttl()).min().unwrap_or_default(),
+            waiter: self.queue.reason(held, asker),
+            place: self.queue.count_before(asker),
+            acts_at: ends.chain(self.queue.next_duty(held, asker)).min(),
+            ttl: holders().map(|holder| holder.term.ttl()).min().unwrap_or(asked.get()),
+            seen: self.view.number,
         }
     }
 
@@ -248,7 +320,7 @@ impl<'a> Draft<'a> {
         self.record.holders.iter().map(|holder| HolderInfo {
             token: holder.token.map(NonZeroU64::get),
             identity: holder.who.clone().into(),
-            held_for: holder.since.and_then(|since| self.age(since)),
+            held_for: holder.since.and_then(|since| self.view.age(since)),
             ends_in: holder.terms().map(|term| self.left_of(term)).max(),
             broken: holder.closing,
             activity: holder.who.activity.as_deref().and_then(Activity::from_stored),
@@ -259,11 +331,7 @@ impl<'a> Draft<'a> {
 
     /// The time that is left of a term. It is only displayed, so the store's clock counts without a margin.
     fn left_of(&self, term: &Term) -> Duration {
-        let age = term.at.and_then(|at| self.age(at.saturating_add(1))).unwrap_or_default();
+        let age = term.at.and_then(|at| self.view.age(at.saturating_add(1))).unwrap_or_default();
         term.ttl().saturating_sub(age).min(self.view.watch.end_of_term(term).since(self.now))
-    }
-
-    fn age(&self, secs: u64) -> Option<Duration> {
-        Some(Duration::from_secs(self.view.store_secs()?.saturating_sub(secs)))
     }
 }

@@ -13,7 +13,7 @@ use crate::{
 };
 
 const FORMAT: u32 = 1;
-/// The size of a record without holders. One with a holder is longer, so a list shows which names may be held.
+/// The size of a record without holders and waiters. Any other is longer, so a list shows which names may be held.
 pub(super) const FREE_BYTES: RangeInclusive<u64> = 100..=200;
 /// In a store without floors, a name's first token is the second of its first write, shifted by this many bits. Each grant adds 1.
 /// So a name that was deleted begins higher than it ended. Tokens stay below 2^53 until the year 2242.
@@ -54,6 +54,9 @@ pub(super) struct Record {
     pub(super) name: Option<String>,
     /// The earliest first.
     pub(super) holders: Vec<Holder>,
+    /// The next one first. A client from before the queue ignores them, and its write drops them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) waiters: Vec<Waiter>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -76,6 +79,34 @@ pub(super) struct Holder {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) since: Option<u64>,
     pub(super) who: Who,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Waiter {
+    #[serde(serialize_with = "whole", deserialize_with = "as_text::deserialize")]
+    pub(super) owner: OwnerId,
+    #[serde(with = "as_text")]
+    pub(super) share: Share,
+    pub(super) standing: Standing,
+    /// How long this standing lasts.
+    pub(super) term: Term,
+    /// Its answer limit: the time that it needs to see a call and to write.
+    pub(super) answer_ms: u32,
+    /// The store's time when it joined, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) since: Option<u64>,
+    pub(super) who: Who,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Standing {
+    /// It has joined or answered. After its term it may be called again.
+    Resting,
+    /// It has to enter or answer. After its term it is evicted.
+    Called,
+    /// An operator has removed it. The entry stays for its term, so that the waiter learns of that.
+    Removed,
 }
 
 /// The TTL that one write has started.
@@ -107,6 +138,7 @@ impl Record {
             released: None,
             name: None,
             holders: Vec::new(),
+            waiters: Vec::new(),
         }
     }
 
@@ -120,6 +152,10 @@ impl Record {
             for term in std::iter::once(&mut holder.term).chain(&mut holder.longer) {
                 term.at = term.at.or(written_secs);
             }
+        }
+        for waiter in &mut record.waiters {
+            waiter.term.at = waiter.term.at.or(written_secs);
+            waiter.since = waiter.since.or(written_secs);
         }
         Ok(record)
     }
@@ -142,8 +178,17 @@ impl Record {
         self.write == *write
             || self.released.as_ref() == Some(write)
             || self.terms().any(|term| term.write == *write)
+            || self
+                .waiters
+                .iter()
+                .any(|it| it.standing == Standing::Resting && it.term.write == *write)
     }
 
+    pub(super) fn is_free(&self) -> bool {
+        self.holders.is_empty() && self.waiters.is_empty()
+    }
+
+    /// The terms of the holders.
     pub(super) fn terms(&self) -> impl Iterator<Item = &Term> {
         self.holders.iter().flat_map(Holder::terms)
     }

@@ -8,7 +8,7 @@ macro_rules! forward_to_engine {
 
             use $crate::{
                 Activity, Break, FencedGrant, FencingToken, HolderInfo, Instant, JobInfo, LockName,
-                OwnerId, Result, Share, Ttl,
+                OwnerId, Result, Share, Ttl, WaiterInfo,
                 cas::forward::forward,
                 spi::{Acquired, Backend, Inspect, JobChange, JobChanged, Lease, Request},
             };
@@ -52,6 +52,8 @@ macro_rules! forward_to_engine {
                     async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>>;
                     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>>;
                     async fn break_holder(&self, name: &LockName, holder: &str, when: Break) -> Result<Option<HolderInfo>>;
+                    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>>;
+                    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>>;
                     async fn prune(&self) -> Result<u64>;
                     async fn job(&self, name: &LockName) -> Result<JobInfo>;
                     async fn job_names(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>>;

@@ -13,7 +13,7 @@ use super::{
     store::Store,
 };
 use crate::{
-    Break, HolderInfo, LockName, Result,
+    Break, HolderInfo, LockName, Result, WaiterInfo,
     clock::Instant,
     net::request::{Answer, Cause},
     spi::CALL_LIMIT,
@@ -84,6 +84,33 @@ impl<R: Records> Store<R> {
         Ok(self.change(&self.slots.of(name), Call::with_a_look(), step).await?.value)
     }
 
+    pub(super) async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        let step = |draft: &mut Draft<'_>| {
+            draft.evict(None);
+            Decision::Leave(draft.queue.infos())
+        };
+        Ok(self.change(&self.slots.of(name), Call::with_a_look(), step).await?.value)
+    }
+
+    pub(super) async fn break_waiter(
+        &self,
+        name: &LockName,
+        id: &str,
+    ) -> Result<Option<WaiterInfo>> {
+        let mut first = None;
+        let step = |draft: &mut Draft<'_>| {
+            let removed = draft.queue.dismiss(id);
+            let decision = Decision::write_if(removed.is_some(), ());
+            // After a lost answer, the waiter may have left already.
+            first = removed.or(first.take().filter(|_| draft.may_have_written));
+            decision
+        };
+        let slot = self.slots.of(name);
+        self.change(&slot, Call::with_a_look(), step).await?;
+        slot.freed.notify_waiters();
+        Ok(first)
+    }
+
     pub(super) async fn list(
         &self,
         after: Option<&LockName>,
@@ -130,7 +157,7 @@ impl<R: Records> Store<R> {
         Ok(first)
     }
 
-    /// Removes ended leases from their records, and deletes the records that have been free for long enough.
+    /// Removes ended leases and dead waiters from their records, and deletes the records that have been free for long enough.
     pub(super) async fn prune(&self) -> Result<u64> {
         let end = Instant::now() + PRUNE_TIME;
         let now = self.repeat(|| self.confirm()).await?;
@@ -168,7 +195,9 @@ impl<R: Records> Store<R> {
 
     async fn clear(&self, name: &LockName) -> Result<bool> {
         let step = |draft: &mut Draft<'_>| {
-            Decision::write_if(draft.has_ended_holders(), draft.has_ended_holders())
+            draft.evict(None);
+            let is_changed = draft.has_ended_holders() || draft.queue.is_changed();
+            Decision::write_if(is_changed, is_changed)
         };
         Ok(self.change(&self.slots.of(name), Call::with_a_look(), step).await?.value)
     }
@@ -194,7 +223,7 @@ impl<R: Records> Store<R> {
             true => record.outgrown_at_secs() <= old_secs,
             false => record.token < look.floor,
         };
-        let is_spent = |record: Record| record.holders.is_empty() && is_old && is_outgrown(&record);
+        let is_spent = |record: Record| record.is_free() && is_old && is_outgrown(&record);
         let is_spent = self.parse(&look).ok().flatten().is_some_and(is_spent);
         let Some((_, version)) = look.found.as_ref().filter(|_| is_spent) else { return Ok(false) };
         match self.records.delete(key, version).await {

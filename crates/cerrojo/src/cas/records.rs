@@ -2,6 +2,7 @@
 
 use std::{fmt, num::NonZeroU64};
 
+use super::format::Record;
 use crate::{LockName, net::request::Answer};
 
 /// A store that keeps texts under keys, and replaces one only if it is as it was read.
@@ -57,6 +58,18 @@ pub trait Records: Send + Sync + 'static {
         after: Option<&LockName>,
     ) -> impl Future<Output = Answer<Page>> + Send;
 
+    /// Waits until a lock's record has a version that came after `seen`, and returns the latest. `None` makes the waiter read the
+    /// record now. Default: it never returns, and waiters poll.
+    ///
+    /// A change may be missed, since waiters also poll. A store that has this method should set [`Settings::answer_limit`](super::Settings::answer_limit).
+    fn changed(
+        &self,
+        _name: &LockName,
+        _seen: &Self::Version,
+    ) -> impl Future<Output = Option<Look<Self::Version>>> + Send {
+        std::future::pending()
+    }
+
     /// Whether [`Records::delete`] is safe on this server. If not, nothing is deleted. Default: true.
     ///
     /// # Errors
@@ -88,7 +101,7 @@ pub enum Key<'a> {
 /// A name has two records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// Its holders and its last token.
+    /// Its holders, its waiters and its last token.
     Lock,
     /// The runs of its job.
     Job,
@@ -140,11 +153,17 @@ impl<V> fmt::Debug for Look<V> {
 pub struct Content {
     /// The JSON to store.
     pub text: String,
+    /// Whether it is a lock with waiters. Only then does anybody wait for it to be [changed](Records::changed).
+    pub has_waiters: bool,
 }
 
 impl Content {
     pub(super) fn of(text: String) -> Self {
-        Self { text }
+        Self { text, has_waiters: false }
+    }
+
+    pub(super) fn of_lock(record: &Record) -> Self {
+        Self { has_waiters: !record.waiters.is_empty(), ..Self::of(record.to_text()) }
     }
 }
 

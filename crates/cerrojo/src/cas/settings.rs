@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use crate::{LockName, net::request::Patience, spi::CALL_LIMIT};
+use crate::{
+    LockName,
+    net::request::Patience,
+    spi::{CALL_LIMIT, PLACE_KEPT},
+};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -16,6 +20,11 @@ pub struct Settings {
     pub url: String,
     /// A waiter's longest pause between two reads: from 5 ms to 1 hour. Default: a sixth of the holder's TTL, at most 5 s.
     pub poll: Option<Duration>,
+    /// The time in which a waiter sees a change and writes, if the store [tells of changes](super::Records::changed). A waiter that
+    /// takes longer when its turn comes loses its place. Default: the longest pause with its jitter and 0.5 s more, from 2 s to 7 s.
+    pub answer_limit: Option<Duration>,
+    /// A lock's record that is longer than this takes no further holder or waiter. Let the store allow a quarter more. Default: no limit.
+    pub text_bytes_max: usize,
     /// By how much the clocks of the store's servers may differ or jump: at most a day. `None`: they end no lease. Default: 10 s.
     pub clock_margin: Option<Duration>,
     /// The time limit of one call, with its retries. Default: [`CALL_LIMIT`].
@@ -37,6 +46,8 @@ impl Settings {
             kind,
             url: url.into(),
             poll: None,
+            answer_limit: None,
+            text_bytes_max: usize::MAX,
             clock_margin: Some(Duration::from_secs(10)),
             call_limit: CALL_LIMIT,
             prune_after: DAY,
@@ -72,6 +83,16 @@ impl Settings {
     /// A waiter's longest pause, before jitter.
     pub(super) fn longest_pause(&self, holders_ttl: Duration) -> Duration {
         self.poll.unwrap_or((holders_ttl / 6).min(Duration::from_secs(5)))
+    }
+
+    /// A dead waiter delays others by this time, so a longer pause between polls does not lengthen it.
+    pub(super) fn answer_limit(&self) -> Duration {
+        let by_polls = self.longest_pause(Duration::MAX) * 13 / 10 + Duration::from_millis(500);
+        self.answer_limit.unwrap_or(by_polls.min(Duration::from_secs(7))).max(PLACE_KEPT)
+    }
+
+    pub(super) fn is_full(&self, text: &str) -> bool {
+        text.len() > self.text_bytes_max
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {

@@ -12,7 +12,7 @@ use std::{collections::HashMap, num::NonZeroU64, sync::Arc, time::Duration};
 
 use tokio::sync::Notify;
 
-use super::format::{Holder, Record, Term};
+use super::format::{Holder, Record, Term, Waiter};
 use crate::{LockName, clock::Instant, net::write_id::WriteId, runtime::mutex::Mutex};
 
 /// The most names that are remembered beside those in use.
@@ -39,6 +39,12 @@ pub(super) struct Known<V> {
 pub(super) struct View {
     /// `None`: there was no record.
     pub(super) record: Option<Record>,
+    /// Counts the versions that this client has seen.
+    pub(super) number: u64,
+    /// When the store has written this version, if a look has told.
+    pub(super) written_secs: Option<u64>,
+    /// The record is too long for one more holder or waiter.
+    pub(super) is_full: bool,
     /// The least token of the next grant, by the last look.
     pub(super) floor: Option<NonZeroU64>,
     /// The store's time at the last look, and ours.
@@ -53,6 +59,11 @@ impl View {
     pub(super) fn store_secs(&self) -> Option<u64> {
         self.store_time.map(|(secs, at)| secs.saturating_add(Instant::now().since(at).as_secs()))
     }
+
+    /// How long ago this second of the store's clock was.
+    pub(super) fn age(&self, secs: u64) -> Option<Duration> {
+        Some(Duration::from_secs(self.store_secs()?.saturating_sub(secs)))
+    }
 }
 
 impl<V> Default for Known<V> {
@@ -65,6 +76,8 @@ impl<V: PartialEq> Known<V> {
     pub(super) fn learn(&mut self, current: Option<(Record, V)>, sighting: Sighting) {
         let (record, version) = current.unzip();
         self.view.has_write_under_way &= self.version == version || self.asked_at.is_none();
+        self.view.number += u64::from(self.version != version);
+        (self.view.written_secs, self.view.is_full) = (sighting.written_secs, sighting.is_full);
         match &record {
             Some(record) => self.view.watch.see(record, sighting),
             None => self.view.watch = Watch::default(),
@@ -123,26 +136,50 @@ pub(super) struct Sighting {
     pub(super) asked_at: Instant,
     /// When the answer had arrived. All its terms have begun before that.
     pub(super) answered_at: Instant,
-    /// The store's time by then, less the margin.
+    /// The store's time by then.
+    pub(super) time: Option<Duration>,
+    /// The same less the margin, for the terms of holders.
     pub(super) trusted_time: Option<Duration>,
+    pub(super) written_secs: Option<u64>,
+    pub(super) is_full: bool,
 }
+
+impl Sighting {
+    /// An answer that has just arrived, and tells nothing of the store's clock.
+    pub(super) fn after(asked_at: Instant) -> Self {
+        let (time, trusted_time, written_secs) = (None, None, None);
+        Self {
+            asked_at,
+            answered_at: Instant::now(),
+            time,
+            trusted_time,
+            written_secs,
+            is_full: false,
+        }
+    }
+}
+
+type Ends = HashMap<(WriteId, u32), Instant>;
 
 #[derive(Default)]
 pub(super) struct Watch {
-    ends: HashMap<(WriteId, u32), Instant>,
+    ends: Ends,
+    /// Apart from those of the holders, which have a margin.
+    ends_of_waiters: Ends,
     last_asked_at: Option<Instant>,
 }
 
 impl Watch {
     /// Starts to watch the new terms of this version, and forgets those that it no longer has.
     pub(super) fn see(&mut self, record: &Record, sighting: Sighting) {
-        let end = |term| {
-            self.ends
-                .get(&term_key(term))
-                .copied()
-                .unwrap_or_else(|| self.first_end(term, sighting))
+        let end = |known: &Ends, term, time| {
+            let end = known.get(&term_key(term)).copied();
+            (term_key(term), end.unwrap_or_else(|| self.first_end(term, sighting, time)))
         };
-        self.ends = record.terms().map(|term| (term_key(term), end(term))).collect();
+        let of_holders = record.terms().map(|term| end(&self.ends, term, sighting.trusted_time));
+        let of_waiters =
+            record.waiters.iter().map(|it| end(&self.ends_of_waiters, &it.term, sighting.time));
+        (self.ends, self.ends_of_waiters) = (of_holders.collect(), of_waiters.collect());
         self.last_asked_at = Some(sighting.asked_at);
     }
 
@@ -153,8 +190,8 @@ impl Watch {
         })
     }
 
-    fn first_end(&self, term: &Term, sighting: Sighting) -> Instant {
-        let time = sighting.trusted_time.filter(|_| self.is_newcomer(term, sighting.asked_at));
+    fn first_end(&self, term: &Term, sighting: Sighting, time: Option<Duration>) -> Instant {
+        let time = time.filter(|_| self.is_newcomer(term, sighting.asked_at));
         // The time of the write is rounded down to a second.
         let end = term
             .at
@@ -170,9 +207,12 @@ impl Watch {
         self.last_asked_at.is_none_or(|last| asked_at.since(last) >= term.ttl())
     }
 
-    /// A term that was not seen yet has just begun.
     pub(super) fn end_of_term(&self, term: &Term) -> Instant {
-        self.ends.get(&term_key(term)).copied().unwrap_or_else(|| Instant::now() + term.ttl())
+        end_in(&self.ends, term)
+    }
+
+    pub(super) fn end_of_waiter(&self, waiter: &Waiter) -> Instant {
+        end_in(&self.ends_of_waiters, &waiter.term)
     }
 
     pub(super) fn end_of(&self, holder: &Holder) -> Instant {
@@ -180,8 +220,13 @@ impl Watch {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+        self.ends.is_empty() && self.ends_of_waiters.is_empty()
     }
+}
+
+/// A term that was not seen yet has just begun.
+fn end_in(ends: &Ends, term: &Term) -> Instant {
+    ends.get(&term_key(term)).copied().unwrap_or_else(|| Instant::now() + term.ttl())
 }
 
 fn term_key(term: &Term) -> (WriteId, u32) {
@@ -222,7 +267,11 @@ mod tests {
         let trusted_time = store_secs.map(Duration::from_secs);
         watch.see(
             record,
-            Sighting { asked_at: at(own_secs), answered_at: at(own_secs + 1), trusted_time },
+            Sighting {
+                answered_at: at(own_secs + 1),
+                trusted_time,
+                ..Sighting::after(at(own_secs))
+            },
         );
         watch.end_of(&record.holders[0]).as_nanos() / 1_000_000
     }

@@ -8,7 +8,7 @@ use super::{
     format::{Marker, Record},
     records::{Content, Key, Kind, Look, Records},
     settings::Settings,
-    slot::{Known, Sighting, Slots},
+    slot::{Known, Sighting, Slot, Slots},
 };
 use crate::{
     LockName, Result, StoreId,
@@ -87,24 +87,56 @@ impl<R: Records> Store<R> {
     pub(super) async fn look(&self, name: &LockName, known: &mut Known<R::Version>) -> Answer<()> {
         let asked_at = Instant::now();
         let look = self.records.read(Key::Of(Kind::Lock, name)).await?;
+        self.learn(look, asked_at, known).await
+    }
+
+    /// Makes the version of a look the known one. It was current at some time after `asked_at`.
+    async fn learn(
+        &self,
+        look: Look<R::Version>,
+        asked_at: Instant,
+        known: &mut Known<R::Version>,
+    ) -> Answer<()> {
         let (record, margin) = (self.parse(&look)?, self.settings.clock_margin);
-        let mut time = look.now_secs;
+        let mut secs = look.now_secs;
         if let Some(record) = &record {
             // The store may have been made anew over its old locks. Their holders still count.
             if record.store != self.id {
                 self.confirm().await?;
             }
-            if time.is_none() && margin.is_some() && known.view.watch.needs_time(record, asked_at) {
-                time = self.records.now_secs().await.ok().flatten();
+            let needs_time = margin.is_some() && known.view.watch.needs_time(record, asked_at)
+                || !record.waiters.is_empty() && known.view.store_time.is_none();
+            if secs.is_none() && needs_time {
+                secs = self.records.now_secs().await.ok().flatten();
             }
         }
-        let trusted_time =
-            time.zip(margin).map(|(secs, margin)| Duration::from_secs(secs).saturating_sub(margin));
-        known.view.store_time = time.map(|secs| (secs, Instant::now()));
+        let time = secs.map(Duration::from_secs);
+        let sighting = Sighting {
+            time,
+            trusted_time: time.zip(margin).map(|(time, margin)| time.saturating_sub(margin)),
+            written_secs: look.written_secs,
+            is_full: look.found.as_ref().is_some_and(|(text, _)| self.settings.is_full(text)),
+            ..Sighting::after(asked_at)
+        };
+        known.view.store_time = secs.map(|secs| (secs, Instant::now())).or(known.view.store_time);
         known.view.floor = look.floor;
-        let current = record.zip(look.found.map(|(_, version)| version));
-        known.learn(current, Sighting { asked_at, answered_at: Instant::now(), trusted_time });
+        known.learn(record.zip(look.found.map(|(_, version)| version)), sighting);
         Ok(())
+    }
+
+    /// Waits for a version after the one with this [number](super::slot::View::number). False: only a look can tell if there is one.
+    pub(super) async fn next_version(&self, slot: &Slot<R::Version>, seen: u64) -> bool {
+        let version = match &*slot.known.lock().await {
+            known if known.view.number != seen => return true,
+            known => known.version.clone(),
+        };
+        let Some(version) = version else { return std::future::pending().await };
+        let Some(look) = self.records.changed(&slot.name, &version).await else { return false };
+        let mut known = slot.known.lock().await;
+        let Some(asked_at) = known.asked_at else { return false };
+        // The new version came after the known one, so it was current after that was asked for.
+        known.view.number != seen
+            || self.settings.patience().bound(self.learn(look, asked_at, &mut known)).await.is_ok()
     }
 
     /// The record of a lock, with the values that come from the look. The next write stores them.

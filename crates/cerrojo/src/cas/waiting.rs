@@ -1,54 +1,161 @@
-//! A request's way to its grant.
+//! A request's way to its grant: when it looks at the record again, and how it leaves. `queue.rs` has the rules of the queue.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use super::{change::Call, lease::EngineLease, records::Records, store::Store};
+use super::{
+    change::Call,
+    draft::{Blocked, Decision, Draft, Stay, Turn},
+    lease::EngineLease,
+    queue::Asker,
+    records::Records,
+    slot::Slot,
+    store::Store,
+};
 use crate::{
     ErrorKind, Result,
     clock::{self, Instant},
-    runtime::rng,
+    runtime::{
+        backoff::{Backoff, Pauses},
+        rng,
+    },
     spi::{Acquired, Refusal, Request},
 };
 
-/// Asks again after each refusal, until the request's deadline. By default the pauses grow from 1 s to 5 s, each by half.
-///
-/// The waiter wakes earlier when a lease that it has watched ends, or when its own client frees the name.
+/// When a term ends, each waiter acts this much later than the one before it. So one write does the work of all.
+const STAGGER: Duration = Duration::from_millis(25);
+const STAGGER_MAX: Duration = Duration::from_secs(1);
+/// The pauses before the next try to join, if the store limits the rate of writes. The holder needs those writes more.
+const JOIN_PAUSES: Pauses = Pauses::millis(4_000, 120_000);
+
+/// Asks again after each refusal, until the request's deadline.
 pub(super) async fn acquire<R: Records>(
     store: &Arc<Store<R>>,
     request: &Request,
 ) -> Result<Acquired<EngineLease<R>>> {
     let slot = store.slots.of(request.name());
-    let (mut pause, mut fresh_after) = (Duration::ZERO, Instant::now());
-    loop {
+    let asker = Asker { owner: request.owner(), share: request.share() };
+    let mut waiter = Waiter {
+        store,
+        slot: &slot,
+        request,
+        asker,
+        pause: Duration::ZERO,
+        place: usize::MAX,
+        joins: Backoff::default(),
+        joins_from: Instant::now(),
+    };
+    let (mut call, mut last) = (Call::of_newcomer(Instant::now()), None::<Blocked>);
+    while !(request.keeps_place() || request.is_cancelled() && last.is_some()) {
         let is_last = !request.is_waiting();
         let freed = pin!(slot.freed.notified());
-        let call = Call::of_newcomer(if is_last { Instant::now() } else { fresh_after });
-        let changed = store.change(&slot, call, |draft| draft.acquire(request)).await;
-        if changed.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
-            // The keeper asks again within a second. A store in trouble must not be polled faster than before.
-            request.while_waiting(clock::sleep(pause * 2)).await;
+        if is_last {
+            call = Call::of_newcomer(Instant::now());
         }
-        let changed = changed?;
-        let Some(blocked) = changed.value? else {
-            let asked = (request.owner(), request.ttl());
-            return EngineLease::new(store, &slot, asked, changed.written).map(Acquired::Granted);
+        let (stay, mut is_throttled) = (waiter.stay(is_last), false);
+        let step = |draft: &mut Draft<'_>| {
+            is_throttled |= draft.is_throttled;
+            draft.acquire(request, asker, stay)
         };
-        // A look that another waiter of this client makes from now on serves this one too.
-        fresh_after = Instant::now();
-        pause = next_pause(pause, store.settings.longest_pause(blocked.ttl));
-        let due = blocked.ends_at.min(fresh_after + with_jitter(pause));
-        if !is_last {
-            request.while_queued(clock::until(due, freed)).await;
+        let changed = match store.change(&slot, call, step).await {
+            Ok(changed) => changed,
+            Err(error) => {
+                if error.kind() == ErrorKind::Unavailable {
+                    waiter.spare_the_store().await;
+                }
+                return Err(error);
+            }
+        };
+        let has_written = changed.written.is_some();
+        let blocked = match changed.value? {
+            Turn::Granted => {
+                let lease =
+                    EngineLease::new(store, &slot, (asker.owner, request.ttl()), changed.written);
+                return lease.map(Acquired::Granted);
+            }
+            Turn::Removed => return Ok(Acquired::Refused(Refusal::removed())),
+            Turn::Blocked(blocked) if is_last => {
+                return Ok(Acquired::Refused(blocked.into_refusal()));
+            }
+            Turn::Blocked(blocked) => last.insert(*blocked),
+        };
+        if is_throttled {
+            waiter.joins_from = Instant::now() + waiter.joins.next(JOIN_PAUSES);
         }
-        if is_last || request.is_cancelled() {
-            return Ok(Acquired::Refused(Refusal::by(blocked.holder)));
-        }
+        // The terms that the write has started are known only now.
+        call = if has_written { Call::from_memory() } else { waiter.wait(blocked, freed).await };
     }
+    waiter.leave().await;
+    Ok(Acquired::Refused(last.map(Blocked::into_refusal).unwrap_or_default()))
 }
 
-/// How long a waiter with this longest pause may need to take a free lock: the pause with its jitter, a look, and a write.
-pub(super) fn time_to_win(longest: Duration) -> Duration {
-    longest * 13 / 10 + Duration::from_millis(500)
+struct Waiter<'a, R: Records> {
+    store: &'a Store<R>,
+    slot: &'a Slot<R::Version>,
+    request: &'a Request,
+    asker: Asker,
+    /// The last pause between two looks.
+    pause: Duration,
+    /// How many waiters were before it at the last look.
+    place: usize,
+    joins: Backoff,
+    joins_from: Instant,
+}
+
+impl<R: Records> Waiter<'_, R> {
+    fn stay(&self, is_last: bool) -> Stay {
+        let answer_limit = self.store.settings.answer_limit();
+        match is_last {
+            true => Stay::No,
+            false => Stay::Yes { answer_limit, may_join: Instant::now() >= self.joins_from },
+        }
+    }
+
+    /// Waits for a change, for the end of a term, or for the next poll. Says what the next call may rely on.
+    ///
+    /// By default the pauses grow from 1 s to 5 s, each by half. They start anew when the waiter moves up.
+    async fn wait(&mut self, blocked: &Blocked, freed: impl Future<Output = ()>) -> Call {
+        // A look that another waiter of this client makes from now on serves this one too.
+        let (now, settings) = (Instant::now(), &self.store.settings);
+        if std::mem::replace(&mut self.place, blocked.place) > blocked.place {
+            self.pause = Duration::ZERO;
+        }
+        self.pause = next_pause(self.pause, settings.longest_pause(blocked.ttl));
+        let stagger = STAGGER.saturating_mul(blocked.place.try_into().unwrap_or(u32::MAX));
+        let poll_at = now + with_jitter(self.pause);
+        let due = blocked.acts_at.map_or(poll_at, |at| poll_at.min(at + stagger.min(STAGGER_MAX)));
+        let is_pushed = async {
+            tokio::select! {
+                () = freed => false,
+                is_known = self.store.next_version(self.slot, blocked.seen) => is_known,
+            }
+        };
+        match self.request.while_queued(clock::until(due, is_pushed)).await {
+            Some(Ok(true)) => Call::from_memory(),
+            _ => Call::of_newcomer(now),
+        }
+    }
+
+    /// The keeper asks again within a second. A store in trouble must not be polled faster than before.
+    async fn spare_the_store(&self) {
+        let pushed = self.store.settings.answer_limit;
+        let pause = pushed.map_or(self.pause * 2, |limit| self.pause.min(limit));
+        self.request.while_waiting(clock::sleep(pause)).await;
+    }
+
+    /// If this fails, the place ends like that of a dead waiter.
+    async fn leave(&self) {
+        let step = |draft: &mut Draft<'_>| {
+            match self.request.keeps_place() {
+                true => draft.queue.let_go(self.asker),
+                false => draft.queue.leave(self.asker.owner, Some(self.asker.share)),
+            }
+            Decision::write_if(draft.queue.is_changed(), ())
+        };
+        if let Err(error) = self.store.change(self.slot, Call::from_memory(), step).await {
+            tell!(debug, lock = self.slot.name.as_str(), %error, "a waiter could not leave the queue");
+        }
+        self.slot.freed.notify_waiters();
+    }
 }
 
 /// The first pause is a fifth of the longest, and each later one grows by half.
