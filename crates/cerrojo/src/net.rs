@@ -5,6 +5,7 @@
     not(all(
         feature = "etcd",
         feature = "http",
+        feature = "kubernetes",
         feature = "local",
         feature = "object-store",
         feature = "postgres",
@@ -14,10 +15,14 @@
     allow(dead_code, unused_imports, reason = "each store uses only a part")
 )]
 
-#[cfg(any(feature = "etcd", feature = "http", feature = "object-store"))]
+pub(crate) mod credentials;
+#[cfg(any(feature = "etcd", feature = "http", feature = "kubernetes", feature = "object-store"))]
 pub(crate) mod dial;
 pub(crate) mod error;
+#[cfg(any(feature = "kubernetes", feature = "object-store"))]
+pub(crate) mod http;
 pub(crate) mod late_requests;
+pub(crate) mod program;
 pub(crate) mod reconnect;
 pub(crate) mod request;
 #[cfg(feature = "redis")]
@@ -35,11 +40,13 @@ pub(crate) mod typed;
 #[cfg(any(
     feature = "etcd",
     feature = "http",
+    feature = "kubernetes",
     feature = "object-store",
     feature = "postgres",
     feature = "redis",
     feature = "zookeeper"
 ))]
 pub(crate) mod url;
+#[cfg(any(feature = "kubernetes", feature = "object-store"))]
 pub(crate) mod variables;
 pub(crate) mod write_id;

@@ -39,6 +39,35 @@ pub(crate) struct Dial {
     pub(crate) tls: Option<TlsConnector>,
 }
 
+/// A new connection.
+pub(crate) struct Dialed {
+    pub(crate) stream: TokioIo<Pin<Box<dyn Stream>>>,
+    /// Whether the server has chosen HTTP/2 in the TLS handshake.
+    pub(crate) is_http2: bool,
+}
+
+impl Dial {
+    /// The server's certificate must have this `name`, or else that of the URI's host.
+    pub(crate) async fn connect(
+        mut self,
+        uri: Uri,
+        name: Option<String>,
+    ) -> Result<Dialed, Box<dyn StdError + Send + Sync>> {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let tcp = match self.tunnel {
+            Some(mut tunnel) => tunnel.call(uri).await?.into_inner(),
+            None => self.tcp.call(uri).await?.into_inner(),
+        };
+        let Some(tls) = self.tls else {
+            return Ok(Dialed { stream: TokioIo::new(Box::pin(tcp)), is_http2: false });
+        };
+        let name = ServerName::try_from(name.unwrap_or(host)).map_err(io::Error::other)?;
+        let stream = tls.connect(name, tcp).await?;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        Ok(Dialed { stream: TokioIo::new(Box::pin(stream)), is_http2 })
+    }
+}
+
 impl Service<Uri> for Dial {
     type Response = TokioIo<Pin<Box<dyn Stream>>>;
     type Error = Box<dyn StdError + Send + Sync>;
@@ -49,22 +78,8 @@ impl Service<Uri> for Dial {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let Self { mut tcp, tunnel, tls } = self.clone();
-        Box::pin(async move {
-            let tcp = match tunnel {
-                Some(mut tunnel) => tunnel.call(uri).await?.into_inner(),
-                None => tcp.call(uri).await?.into_inner(),
-            };
-            let stream: Pin<Box<dyn Stream>> = match tls {
-                Some(tls) => {
-                    let name = ServerName::try_from(host).map_err(io::Error::other)?;
-                    Box::pin(tls.connect(name, tcp).await?)
-                }
-                None => Box::pin(tcp),
-            };
-            Ok(TokioIo::new(stream))
-        })
+        let dial = self.clone();
+        Box::pin(async move { Ok(dial.connect(uri, None).await?.stream) })
     }
 }
 

@@ -1,8 +1,7 @@
 //! The HTTP client under `object_store`. It sends each request once, and says what a failure means.
 
 use std::{
-    collections::{HashMap, VecDeque, hash_map::Entry},
-    error::Error as StdError,
+    collections::{HashMap, hash_map::Entry},
     fmt,
     path::PathBuf,
     sync::{
@@ -14,17 +13,14 @@ use std::{
 
 use http_body_util::{BodyExt, Limited};
 use hyper::{
-    HeaderMap, Response, StatusCode, Uri,
+    Response, StatusCode, Uri,
     body::{Bytes, Incoming},
-    header::{DATE, SERVER},
+    header::SERVER,
     http::response::Parts,
 };
 use hyper_util::{
     client::{
-        legacy::{
-            Client,
-            connect::{capture_connection, proxy::Tunnel},
-        },
+        legacy::{Client, connect::capture_connection},
         proxy::matcher::Matcher,
     },
     rt::TokioTimer,
@@ -37,13 +33,13 @@ use object_store::{
     },
 };
 use rustls::crypto::ring;
-use tokio::runtime::{self, Handle};
 
 use super::refusal::{Refusal, Rotation, Successes};
 use crate::{
     net::{
         dial::{ConfinedExecutor, Dial, tcp_connector},
-        request::{Answer, Cause, RequestError, chain},
+        http::{PerRuntime, date_of, last_cause, tls_error, tunnel},
+        request::{Answer, Cause, RequestError},
         tls::{self, Unreadable},
         url::{Parsed, Tls},
         variables::Variables,
@@ -58,7 +54,6 @@ const METADATA_CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// How long an idle connection is kept: longer than the default time between two renewals.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 const IDLE_CONNECTIONS_MAX: usize = 32;
-const RUNTIMES_MAX: usize = 64;
 const ERROR_BYTES_MAX: usize = 64 << 10;
 const CREDENTIALS_BYTES_MAX: usize = 1 << 20;
 
@@ -88,8 +83,7 @@ type Pool = Client<Dial, HttpRequestBody>;
 /// The way to one server.
 struct Route {
     dial: Dial,
-    /// The newest first.
-    pools: VecDeque<(runtime::Id, Pool)>,
+    pools: PerRuntime<Pool>,
 }
 
 impl Transport {
@@ -182,37 +176,29 @@ impl Transport {
         fetch.await.map_err(|error| no_credentials(&error, &server))
     }
 
-    /// A connection is a task of the runtime that has made it, so each runtime has its own.
     fn client(&self, uri: &Uri, server: &str) -> Answer<Pool> {
-        let runtime = Handle::try_current().map_err(|error| error.to_string())?.id();
         let mut all = self.0.routes.lock();
         let route = match all.entry(server.to_owned()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                new.insert(Route { dial: self.dial(uri, server)?, pools: VecDeque::new() })
+                new.insert(Route { dial: self.dial(uri, server)?, pools: PerRuntime::default() })
             }
         };
-        if let Some((_, pool)) = route.pools.iter().find(|(known, _)| *known == runtime) {
-            return Ok(pool.clone());
-        }
-        let pool = Client::builder(ConfinedExecutor)
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(route.dial.clone());
-        route.pools.truncate(RUNTIMES_MAX - 1);
-        route.pools.push_front((runtime, pool.clone()));
-        Ok(pool)
+        let pool = route.pools.here(|| {
+            Client::builder(ConfinedExecutor)
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(IDLE_MAX)
+                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+                .build(route.dial.clone())
+        });
+        pool.cloned()
     }
 
     fn dial(&self, uri: &Uri, server: &str) -> Answer<Dial> {
         let is_encrypted = uri.scheme_str() == Some("https");
         let is_metadata = !is_encrypted && server != self.0.server;
         let tcp = tcp_connector(if is_metadata { METADATA_CONNECT_LIMIT } else { CONNECT_LIMIT });
-        let tunnel = self.0.proxies.intercept(uri).map(|proxy| {
-            let tunnel = Tunnel::new(proxy.uri().clone(), tcp.clone());
-            proxy.basic_auth().cloned().into_iter().fold(tunnel, Tunnel::with_auth)
-        });
+        let tunnel = self.0.proxies.intercept(uri).map(|proxy| tunnel(&proxy, &tcp));
         let refused = |error: rustls::Error| RequestError::invalid(error.to_string());
         let tls = || tls::connector(&self.0.tls, ring::default_provider(), None, refused);
         Ok(Dial { tcp, tunnel, tls: is_encrypted.then(tls).transpose()? })
@@ -233,22 +219,17 @@ fn closes_without_notice(answer: &Parts) -> bool {
 }
 
 fn unanswered(error: &hyper_util::client::legacy::Error, server: &str) -> RequestError {
-    let last = chain(error).last().map(ToString::to_string).unwrap_or_default();
+    let last = last_cause(error);
     if !error.is_connect() {
         return RequestError::new(Cause::NoAnswer, format!("no answer from {server}: {last}"));
     }
-    match chain(error).any(is_of_tls) {
+    match tls_error(error).is_some() {
         true => RequestError::invalid(format!(
             "TLS to {server} failed: {last}; name its certificate authority with the option `ca`, \
              or use http:// if it has no TLS"
         )),
         false => RequestError::new(Cause::Unreachable, format!("cannot reach {server}: {last}")),
     }
-}
-
-fn is_of_tls(error: &(dyn StdError + 'static)) -> bool {
-    let inner = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-    inner.is_some_and(|inner| inner.is::<rustls::Error>())
 }
 
 fn no_credentials(error: &RequestError, server: &str) -> RequestError {
@@ -279,11 +260,6 @@ async fn whole_list(body: Incoming) -> Answer<Bytes> {
         true => Ok(body),
         false => Err(RequestError::new(Cause::NoAnswer, "the server's answer is no whole list")),
     }
-}
-
-fn date_of(headers: &HeaderMap) -> Option<u64> {
-    let date = chrono::DateTime::parse_from_rfc2822(headers.get(DATE)?.to_str().ok()?).ok()?;
-    date.timestamp().try_into().ok()
 }
 
 impl From<Unreadable> for RequestError {

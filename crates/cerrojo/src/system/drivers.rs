@@ -3,7 +3,13 @@
 //! Only Linux ends a connection whose data stays unconfirmed for a given time. Elsewhere the time limit of each call finds such a
 //! connection.
 
-#[cfg(any(feature = "etcd", feature = "http", feature = "object-store", feature = "redis"))]
+#[cfg(any(
+    feature = "etcd",
+    feature = "http",
+    feature = "kubernetes",
+    feature = "object-store",
+    feature = "redis"
+))]
 use std::time::Duration;
 
 /// After how many probes without an answer a connection ends. Not every Windows takes this setting; its own number is 10.
@@ -17,7 +23,7 @@ pub(crate) fn check_unix_sockets() -> Result<(), String> {
     }
 }
 
-#[cfg(any(feature = "etcd", feature = "http", feature = "object-store"))]
+#[cfg(any(feature = "etcd", feature = "http", feature = "kubernetes", feature = "object-store"))]
 #[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux has this limit"))]
 pub(crate) fn limit_http_writes(
     connector: &mut hyper_util::client::legacy::connect::HttpConnector,
