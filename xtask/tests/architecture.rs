@@ -26,7 +26,8 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("sessions", &["net", "spi", "values", "runtime"]),
     ("cas", &["net", "spi", "values", "runtime"]),
     ("objects", &["net", "spi", "values", "runtime"]),
-    ("backend", &["cas", "sessions", "objects", "net", "spi", "values", "runtime"]),
+    ("cluster", &["net", "spi", "values", "runtime"]),
+    ("backend", &["cas", "sessions", "objects", "cluster", "net", "spi", "values", "runtime"]),
     ("backend::redlock", &["backend::redis"]),
     (
         "fence",
