@@ -10,7 +10,7 @@
 //! In the source, `cas/change.rs` has the rules of a write, `cas/slot.rs` says when a lease ends, `cas/queue.rs` how
 //! waiters take turns, and `cas/format.rs` describes the stored text.
 #![cfg_attr(
-    not(feature = "object-store"),
+    not(all(feature = "kubernetes", feature = "object-store")),
     allow(dead_code, unused_imports, unused_macros, reason = "each store uses only a part")
 )]
 

@@ -1,6 +1,6 @@
 //! The engine, as the keeper sees it.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
     change::Call,
@@ -12,8 +12,8 @@ use super::{
     waiting,
 };
 use crate::{
-    Activity, Break, HolderInfo, JobInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
-    WaiterInfo,
+    Activity, Break, Error, ErrorKind, HolderInfo, JobInfo, LockName, OwnerId, Result, Share,
+    StoreId, Ttl, WaiterInfo,
     net::request::RequestError,
     runtime::mutex::Mutex,
     spi::{Acquired, Backend, Inspect, JobChange, JobChanged, Request},
@@ -89,8 +89,13 @@ impl<R: Records> Backend for Engine<R> {
         self.store.settings.kind
     }
 
-    fn offers(&self, _: Share) -> Result<()> {
-        Ok(())
+    fn offers(&self, share: Share) -> Result<()> {
+        if share.is_exclusive() || self.store.settings.has_queue() {
+            return Ok(());
+        }
+        let message =
+            "another library's `format` has exclusive locks only: no readers and no permits";
+        Err(Error::new(ErrorKind::Invalid, message))
     }
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<EngineLease<R>>> {
@@ -98,7 +103,7 @@ impl<R: Records> Backend for Engine<R> {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        let is_blind = self.store.is_successor;
+        let (is_blind, owner) = (self.store.is_successor, self.store.stored(owner));
         free(&self.store, &self.store.slots.of(name), |draft| {
             // Beside an exclusive holder, the other client was only waiting.
             let may_arrive = draft.has_write_under_way() || is_blind && !draft.is_taken();
@@ -120,7 +125,7 @@ impl<R: Records> Backend for Engine<R> {
         owner: OwnerId,
         version: u64,
     ) -> Result<Option<u64>> {
-        let (whose, other) = (Whose::owner(owner), Mutex::default());
+        let (whose, other) = (Whose::owner(self.store.stored(owner)), Mutex::default());
         let step = |draft: &mut Draft<'_>| {
             *other.lock() = draft.version(whose).filter(|present| *present != version);
             if other.lock().is_some() { Decision::Leave(true) } else { draft.release(whose) }
@@ -130,7 +135,7 @@ impl<R: Records> Backend for Engine<R> {
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<EngineLease<R>> {
-        let (slot, whose) = (self.store.slots.of(name), Whose::owner(owner));
+        let (slot, whose) = (self.store.slots.of(name), Whose::owner(self.store.stored(owner)));
         let changed =
             self.store.change(&slot, Call::of_holder(), |draft| draft.renew(whose, ttl)).await?;
         changed.value?;
@@ -138,7 +143,8 @@ impl<R: Records> Backend for Engine<R> {
     }
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        let slot = self.store.slots.of(name);
+        self.offers(Share::Shared)?;
+        let (slot, owner) = (self.store.slots.of(name), self.store.stored(owner));
         self.store.change(&slot, Call::of_holder(), |draft| draft.downgrade(owner)).await?.value?;
         slot.freed.notify_waiters();
         Ok(())
@@ -150,11 +156,15 @@ impl<R: Records> Backend for Engine<R> {
         owner: OwnerId,
         activity: Option<&Activity>,
     ) -> Result<()> {
-        let slot = self.store.slots.of(name);
+        let (slot, owner) = (self.store.slots.of(name), self.store.stored(owner));
         self.store
             .change(&slot, Call::of_holder(), |draft| draft.set_activity(owner, activity))
             .await?
             .value
+    }
+
+    fn stand_back(&self, _: Ttl) -> Duration {
+        self.store.settings.foreign_turn.unwrap_or_default()
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

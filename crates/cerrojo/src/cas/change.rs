@@ -196,7 +196,7 @@ impl<R: Records, T> Change<'_, R, T> {
         self.patience.bound(self.store.confirm()).await?;
         let (key, free) = (Key::Of(Kind::Lock, self.name), Record::new(self.store.id));
         self.must_look = true;
-        let content = Content::of_lock(&free);
+        let content = Content::of_lock(self.name, &free);
         self.patience.bound(self.store.records.write(key, &content, None)).await.map(drop)
     }
 
@@ -212,7 +212,7 @@ impl<R: Records, T> Change<'_, R, T> {
             let time = self.patience.bound(self.store.confirm()).await?;
             record.holders.iter_mut().for_each(|holder| holder.since = time);
         }
-        let (key, content) = (Key::Of(Kind::Lock, self.name), Content::of_lock(&record));
+        let (key, content) = (Key::Of(Kind::Lock, self.name), Content::of_lock(self.name, &record));
         // The flag is set before the write, since this future may be dropped.
         let was_under_way = std::mem::replace(&mut known.view.has_write_under_way, true);
         let sent = Instant::now();

@@ -318,14 +318,9 @@ impl<'a> Draft<'a> {
 
     pub(super) fn holders(&self) -> impl Iterator<Item = HolderInfo> {
         self.record.holders.iter().map(|holder| HolderInfo {
-            token: holder.token.map(NonZeroU64::get),
-            identity: holder.who.clone().into(),
             held_for: holder.since.and_then(|since| self.view.age(since)),
             ends_in: holder.terms().map(|term| self.left_of(term)).max(),
-            broken: holder.closing,
-            activity: holder.who.activity.as_deref().and_then(Activity::from_stored),
-            share: holder.share,
-            ..HolderInfo::new(self.name.clone(), &holder.owner)
+            ..holder.info(self.name)
         })
     }
 

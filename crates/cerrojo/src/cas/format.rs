@@ -5,7 +5,7 @@ use std::{num::NonZeroU64, ops::RangeInclusive, time::Duration};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
-    FencingToken, Identity, OwnerId, Share, StoreId,
+    Activity, FencingToken, HolderInfo, Identity, LockName, OwnerId, Share, StoreId,
     net::{
         request::{Answer, Cause, RequestError},
         write_id::{WriteId, as_text},
@@ -128,6 +128,18 @@ pub(super) struct Who {
     pub(super) activity: Option<String>,
 }
 
+/// What another library has made of a lock since Cerrojo's last write.
+pub(crate) enum Foreign {
+    Free,
+    Held {
+        owner: OwnerId,
+        host: String,
+        /// Changes with each renewal.
+        renewal: [u8; 16],
+        ttl: Duration,
+    },
+}
+
 impl Record {
     pub(super) fn new(store: StoreId) -> Self {
         Self {
@@ -158,6 +170,26 @@ impl Record {
             waiter.since = waiter.since.or(written_secs);
         }
         Ok(record)
+    }
+
+    /// Replaces the holders, as another library's write of this second has. Its holder has no token.
+    pub(super) fn overrule(&mut self, foreign: &Foreign, written_secs: Option<u64>) {
+        // An earlier write of ours that has started a term must not be found any more.
+        if !std::mem::take(&mut self.holders).is_empty() {
+            self.write = WriteId::random();
+        }
+        let Foreign::Held { owner, host, renewal, ttl } = foreign else { return };
+        let ttl_ms = ttl.as_millis().try_into().unwrap_or(u32::MAX);
+        self.holders.push(Holder {
+            owner: *owner,
+            token: None,
+            share: Share::Exclusive,
+            closing: false,
+            term: Term { write: WriteId::of(*renewal), ttl_ms, at: written_secs },
+            longer: Vec::new(),
+            since: None,
+            who: (&Identity { host: Some(host.clone()), ..Identity::default() }).into(),
+        });
     }
 
     /// Gives a first version, and its holder, the token of this second.
@@ -200,6 +232,18 @@ impl Record {
 }
 
 impl Holder {
+    /// All but its times.
+    pub(super) fn info(&self, name: &LockName) -> HolderInfo {
+        HolderInfo {
+            token: self.token.map(NonZeroU64::get),
+            identity: self.who.clone().into(),
+            broken: self.closing,
+            activity: self.who.activity.as_deref().and_then(Activity::from_stored),
+            share: self.share,
+            ..HolderInfo::new(name.clone(), &self.owner)
+        }
+    }
+
     pub(super) fn terms(&self) -> impl Iterator<Item = &Term> {
         std::iter::once(&self.term).chain(&self.longer)
     }

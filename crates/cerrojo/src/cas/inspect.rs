@@ -159,6 +159,9 @@ impl<R: Records> Store<R> {
 
     /// Removes ended leases and dead waiters from their records, and deletes the records that have been free for long enough.
     pub(super) async fn prune(&self) -> Result<u64> {
+        if self.settings.foreign_turn.is_some() {
+            return Ok(0);
+        }
         let end = Instant::now() + PRUNE_TIME;
         let now = self.repeat(|| self.confirm()).await?;
         let is_older = |listed: &Listed, age: Duration| match listed.written_secs.zip(now) {

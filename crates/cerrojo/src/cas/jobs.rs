@@ -14,7 +14,7 @@ impl<R: Records> Store<R> {
     pub(super) async fn job(&self, name: &LockName) -> Result<JobInfo> {
         let _turn = self.lane(Lane::Others).acquire().await;
         let look = self.repeat(|| self.records.read(Key::Of(Kind::Job, name))).await?;
-        self.job_record(&look).parse(name)
+        self.job_record(&look).parse(name).map(|job| self.shown(job))
     }
 
     pub(super) async fn job_names(
@@ -38,7 +38,8 @@ impl<R: Records> Store<R> {
             look.now_secs = self.repeat(|| self.time()).await?;
         }
         let seen = self.job_record(&look);
-        let (write, changed) = change.apply(name, &seen)?;
+        let (write, changed) = self.with_stored_owner(change).apply(name, &seen)?;
+        let changed = JobChanged { job: self.shown(changed.job), ..changed };
         let version = look.found.as_ref().map(|(_, version)| version);
         let written = match (write, version) {
             (Some(write), _) if !write.text.is_empty() => {
@@ -51,7 +52,7 @@ impl<R: Records> Store<R> {
             }
             (Some(_), Some(version)) => {
                 if !self.repeat(|| records.can_delete()).await? {
-                    return Ok(Some(JobChanged { job: seen.parse(name)?, count: 0 }));
+                    return Ok(Some(JobChanged { job: self.shown(seen.parse(name)?), count: 0 }));
                 }
                 self.settings.patience().bound(records.delete(key, version)).await
             }
@@ -63,6 +64,24 @@ impl<R: Records> Store<R> {
             Err(error) if error.is_unclear() => Err(error.unknown_at(&self.settings.url)),
             Err(error) => Err(error.at(&self.settings.url)),
         }
+    }
+
+    fn with_stored_owner(&self, change: &JobChange) -> JobChange {
+        let mut change = change.clone();
+        match &mut change {
+            JobChange::Start(start) => start.holder.owner = self.stored(start.holder.owner),
+            JobChange::End { owner, .. } => *owner = self.stored(*owner),
+            JobChange::Forget(_) | JobChange::Prune(_) => {}
+        }
+        change
+    }
+
+    /// If the records have hashes of owner ids, the core has to know its own run by the digits that are shown.
+    fn shown(&self, mut job: JobInfo) -> JobInfo {
+        for run in &mut job.runs {
+            run.whole_owner = run.whole_owner.filter(|owner| self.stored(*owner) == *owner);
+        }
+        job
     }
 
     /// The store's time, for an answer that had none.

@@ -37,7 +37,9 @@ impl<R: Records> EngineLease<R> {
         written: Option<Written>,
     ) -> Result<Self> {
         let written = written.ok_or_else(|| not_held(&slot.name))?;
-        let own = written.holder_of(owner).and_then(|holder| Some((holder.token?, holder.share)));
+        let own = written
+            .holder_of(store.stored(owner))
+            .and_then(|holder| Some((holder.token?, holder.share)));
         let (token, share) = own.ok_or_else(|| not_held(&slot.name))?;
         let terms = Terms { share, ..Terms::new(&slot.name, owner, ttl, written.sent) };
         Ok(Self {
@@ -50,7 +52,7 @@ impl<R: Records> EngineLease<R> {
     }
 
     fn whose(&self) -> Whose {
-        Whose { owner: self.terms.owner, token: Some(self.token) }
+        Whose { owner: self.store.stored(self.terms.owner), token: Some(self.token) }
     }
 }
 

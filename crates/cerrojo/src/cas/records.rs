@@ -1,9 +1,9 @@
 //! What the engine asks of a store.
 
-use std::{fmt, num::NonZeroU64};
+use std::{fmt, num::NonZeroU64, time::Duration};
 
-use super::format::Record;
-use crate::{LockName, net::request::Answer};
+use super::format::{Foreign, Record, Term};
+use crate::{HolderInfo, LockName, net::request::Answer};
 
 /// A store that keeps texts under keys, and replaces one only if it is as it was read.
 ///
@@ -114,12 +114,13 @@ pub struct Look<V> {
     pub(super) written_secs: Option<u64>,
     pub(super) now_secs: Option<u64>,
     pub(super) floor: Option<NonZeroU64>,
+    pub(super) foreign: Option<Foreign>,
 }
 
 impl<V> Look<V> {
     /// The record's text and version, or `None` if it is missing.
     pub fn new(found: Option<(String, V)>) -> Self {
-        Self { found, written_secs: None, now_secs: None, floor: None }
+        Self { found, written_secs: None, now_secs: None, floor: None, foreign: None }
     }
 
     /// Adds the least token of the lock's next grant. A look at a lock that exists must have one.
@@ -139,6 +140,11 @@ impl<V> Look<V> {
     pub fn with_times(self, written_secs: Option<u64>, now_secs: Option<u64>) -> Self {
         Self { written_secs, now_secs, ..self }
     }
+
+    /// Lets another library's word count instead of the holders in the text. The text may then be empty.
+    pub(crate) fn overruled_by(self, foreign: Option<Foreign>) -> Self {
+        Self { foreign, ..self }
+    }
 }
 
 /// Without the text, which has whole owner ids.
@@ -148,22 +154,34 @@ impl<V> fmt::Debug for Look<V> {
     }
 }
 
-/// The next version of a record.
+/// The next version of a record. Only the text must be stored. The other fields tell of a lock, for a store that shows its holder.
 #[non_exhaustive]
 pub struct Content {
     /// The JSON to store.
     pub text: String,
-    /// Whether it is a lock with waiters. Only then does anybody wait for it to be [changed](Records::changed).
+    /// The earliest holder, without its times.
+    pub holder: Option<HolderInfo>,
+    /// The number of holders.
+    pub holders: usize,
+    /// No lease lasts longer than this from now, unless it is renewed.
+    pub ttl: Duration,
+    /// Whether it has waiters. Only then does anybody wait for it to be [changed](Records::changed).
     pub has_waiters: bool,
 }
 
 impl Content {
     pub(super) fn of(text: String) -> Self {
-        Self { text, has_waiters: false }
+        Self { text, holder: None, holders: 0, ttl: Duration::ZERO, has_waiters: false }
     }
 
-    pub(super) fn of_lock(record: &Record) -> Self {
-        Self { has_waiters: !record.waiters.is_empty(), ..Self::of(record.to_text()) }
+    pub(super) fn of_lock(name: &LockName, record: &Record) -> Self {
+        Self {
+            text: record.to_text(),
+            holder: record.holders.first().map(|holder| holder.info(name)),
+            holders: record.holders.len(),
+            ttl: record.terms().map(Term::ttl).max().unwrap_or_default(),
+            has_waiters: !record.waiters.is_empty(),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    LockName,
+    LockName, OwnerId,
     net::request::Patience,
     spi::{CALL_LIMIT, PLACE_KEPT},
 };
@@ -32,6 +32,12 @@ pub struct Settings {
     /// For how long a lock must have been free before a prune deletes its record. Default: a day. A floor from a clock
     /// would have to go back as far to repeat a token.
     pub prune_after: Duration,
+    /// Makes of an owner id what the records have in its place. If others can read them, return a hash, but keep the first four
+    /// bytes, which are shown. All clients of a store must agree on it. Default: the id itself.
+    pub stored_owner: fn(OwnerId) -> OwnerId,
+    /// The locks are shared with another library, whose waiters need this time to take a free one. There is no queue, no reader
+    /// and no permit, and a prune leaves the locks alone.
+    pub(crate) foreign_turn: Option<Duration>,
     /// The store gives no floors. A record's first version has no token, and the time of its write stands for it.
     pub(crate) has_tokens_by_time: bool,
     /// Where an operator finds the record of a lock, if the name does not tell.
@@ -51,6 +57,8 @@ impl Settings {
             clock_margin: Some(Duration::from_secs(10)),
             call_limit: CALL_LIMIT,
             prune_after: DAY,
+            stored_owner: std::convert::identity,
+            foreign_turn: None,
             has_tokens_by_time: false,
             place_of: None,
         }
@@ -64,15 +72,7 @@ impl Settings {
     ) -> Result<(), String> {
         self.poll = options.number("poll_ms")?.map(Duration::from_millis).or(self.poll);
         self.call_limit = options.call_limit(self.call_limit)?;
-        self.clock_margin = match options.take("clock_margin_ms").as_deref() {
-            None => self.clock_margin,
-            Some("off") => None,
-            Some(text) => {
-                let millis =
-                    text.parse().map_err(|_| "`clock_margin_ms` must be a number or `off`")?;
-                Some(Duration::from_millis(millis))
-            }
-        };
+        self.clock_margin = options.millis_or_off("clock_margin_ms", self.clock_margin)?;
         Ok(())
     }
 
@@ -89,6 +89,10 @@ impl Settings {
     pub(super) fn answer_limit(&self) -> Duration {
         let by_polls = self.longest_pause(Duration::MAX) * 13 / 10 + Duration::from_millis(500);
         self.answer_limit.unwrap_or(by_polls.min(Duration::from_secs(7))).max(PLACE_KEPT)
+    }
+
+    pub(super) fn has_queue(&self) -> bool {
+        self.foreign_turn.is_none()
     }
 
     pub(super) fn is_full(&self, text: &str) -> bool {

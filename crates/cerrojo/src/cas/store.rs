@@ -11,7 +11,7 @@ use super::{
     slot::{Known, Sighting, Slot, Slots},
 };
 use crate::{
-    LockName, Result, StoreId,
+    LockName, OwnerId, Result, StoreId,
     clock::Instant,
     net::request::{Answer, Cause, RequestError},
 };
@@ -66,6 +66,11 @@ impl<R: Records> Store<R> {
     pub(super) fn successor(&self) -> Self {
         let new = Self::new(Arc::clone(&self.records), self.settings.clone(), self.id);
         Self { is_successor: true, ..new }
+    }
+
+    /// The owner as the records have it.
+    pub(super) fn stored(&self, owner: OwnerId) -> OwnerId {
+        (self.settings.stored_owner)(owner)
     }
 
     pub(super) fn lane(&self, lane: Lane) -> &Semaphore {
@@ -142,7 +147,11 @@ impl<R: Records> Store<R> {
     /// The record of a lock, with the values that come from the look. The next write stores them.
     pub(super) fn parse(&self, look: &Look<R::Version>) -> Answer<Option<Record>> {
         let Some((text, _)) = &look.found else { return Ok(None) };
-        let mut record = Record::read(text, look.written_secs)?;
+        let mut record = match look.foreign.is_some() && text.is_empty() {
+            true => Record::new(self.id),
+            false => Record::read(text, look.written_secs)?,
+        };
+        look.foreign.iter().for_each(|foreign| record.overrule(foreign, look.written_secs));
         if self.settings.has_tokens_by_time {
             record.take_token_from(look.written_secs.unwrap_or(0))?;
         } else if look.floor.is_none() {

@@ -33,7 +33,7 @@ pub(super) async fn acquire<R: Records>(
     request: &Request,
 ) -> Result<Acquired<EngineLease<R>>> {
     let slot = store.slots.of(request.name());
-    let asker = Asker { owner: request.owner(), share: request.share() };
+    let asker = Asker { owner: store.stored(request.owner()), share: request.share() };
     let mut waiter = Waiter {
         store,
         slot: &slot,
@@ -68,8 +68,12 @@ pub(super) async fn acquire<R: Records>(
         let has_written = changed.written.is_some();
         let blocked = match changed.value? {
             Turn::Granted => {
-                let lease =
-                    EngineLease::new(store, &slot, (asker.owner, request.ttl()), changed.written);
+                let lease = EngineLease::new(
+                    store,
+                    &slot,
+                    (request.owner(), request.ttl()),
+                    changed.written,
+                );
                 return lease.map(Acquired::Granted);
             }
             Turn::Removed => return Ok(Acquired::Refused(Refusal::removed())),
@@ -104,9 +108,10 @@ struct Waiter<'a, R: Records> {
 impl<R: Records> Waiter<'_, R> {
     fn stay(&self, is_last: bool) -> Stay {
         let answer_limit = self.store.settings.answer_limit();
+        let may_join = self.store.settings.has_queue() && Instant::now() >= self.joins_from;
         match is_last {
             true => Stay::No,
-            false => Stay::Yes { answer_limit, may_join: Instant::now() >= self.joins_from },
+            false => Stay::Yes { answer_limit, may_join },
         }
     }
 

@@ -41,7 +41,7 @@ pub enum Cause {
 pub struct RequestError {
     pub(crate) cause: Cause,
     text: String,
-    retry_after: Duration,
+    pub(crate) retry_after: Duration,
 }
 
 /// The result of one request.

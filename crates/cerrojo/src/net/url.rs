@@ -232,6 +232,22 @@ impl UrlOptions {
         number.transpose()
     }
 
+    /// An option in milliseconds, or `off` for `None`.
+    pub(crate) fn millis_or_off(
+        &mut self,
+        name: &str,
+        default: Option<Duration>,
+    ) -> Parsed<Option<Duration>> {
+        match self.take(name).as_deref() {
+            None => Ok(default),
+            Some("off") => Ok(None),
+            Some(text) => match text.parse() {
+                Ok(millis) => Ok(Some(Duration::from_millis(millis))),
+                Err(_) => Err(format!("`{name}` must be a number or `off`")),
+            },
+        }
+    }
+
     pub(crate) fn tls(&mut self) -> Parsed<Tls> {
         let path = |text: Option<String>| text.map(PathBuf::from);
         let client = match (path(self.take("cert")), path(self.take("key"))) {

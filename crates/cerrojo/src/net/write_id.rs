@@ -12,7 +12,11 @@ pub(crate) struct WriteId(String);
 
 impl WriteId {
     pub(crate) fn random() -> Self {
-        Self(format!("{:032x}", u128::from_be_bytes(rng::id())))
+        Self::of(rng::id())
+    }
+
+    pub(crate) fn of(bytes: [u8; 16]) -> Self {
+        Self(format!("{:032x}", u128::from_be_bytes(bytes)))
     }
 
     /// A part of it that tells writes apart, and is never 0.
