@@ -411,15 +411,12 @@ fn text_at(object: &Value, pointer: &str) -> io::Result<String> {
 
 /// The files are in the server's folder. No API group is turned off: the start would take as long, since it mostly waits for
 /// the server's own polls. The watch cache stays on, since clients meet it in real clusters.
-const FLAGS: [&str; 13] = [
+const FLAGS: [&str; 12] = [
     "--bind-address=127.0.0.1",
     // A loopback address may be advertised only if no endpoints are published.
     "--advertise-address=127.0.0.1",
     "--endpoint-reconciler-type=none",
     "--service-cluster-ip-range=10.0.0.0/24",
-    // With this feature, a watch without a version waits until the cache has etcd's revision. Debian's old etcd does not report
-    // its progress, so such a watch would fail after 3 s whenever the last write was to another kind of object.
-    "--feature-gates=WatchList=false",
     "--authorization-mode=RBAC",
     "--anonymous-auth=false",
     "--profiling=false",
