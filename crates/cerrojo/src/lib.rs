@@ -53,6 +53,7 @@
 //! | `postgres://app@db.example/app` | all clients of a database; call [`init_store`] once |
 //! | `etcd://a:2379,b:2379,c:2379` | all clients of an etcd cluster |
 //! | `zookeeper://a:2181,b:2181,c:2181` | all clients of a ZooKeeper ensemble |
+//! | `kubernetes://` | the pods of a namespace, and whoever has its kubeconfig |
 //! | `s3://jobs/locks`, `gs://…`, `az://…` | all clients of a bucket; call [`init_store`] once |
 //! | `redis://cache.example` | all clients of one Redis; approximate |
 //! | `redlock://a,b,c` | all clients of these Redis servers; approximate |
@@ -265,6 +266,7 @@
 //! | `etcd` | the etcd store, with TLS |
 //! | `zookeeper` | the ZooKeeper store, without TLS |
 //! | `zookeeper-tls` | the ZooKeeper store with TLS; its driver also builds `aws-lc`, which is slow to compile |
+//! | `kubernetes` | the store in the Leases of a Kubernetes cluster, with TLS and kubeconfig files |
 //! | `redis` | the Redis and Redlock stores, with TLS, Sentinel and Cluster, and fences for keys |
 //! | `object-store` | the store in a bucket of S3, Google or Azure, with TLS, and [the fence for objects](fence::object) |
 //! | `http` | the locks of a `cerrojo serve`, with TLS |
@@ -295,6 +297,8 @@ mod runtime;
 
 pub mod backend;
 pub mod cas;
+#[cfg(feature = "kubernetes")]
+mod cluster;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 pub mod fence;

@@ -11,7 +11,7 @@ pub(crate) mod once;
 pub(crate) mod owner;
 pub(crate) mod presented;
 pub(crate) mod share;
-mod shown;
+pub(crate) mod shown;
 #[cfg(feature = "postgres")]
 pub(crate) mod sql;
 pub(crate) mod text;

@@ -47,6 +47,7 @@ const BUCKETS: &[&str] = &["cerrojo-tests/bucket"];
 const ON_MINIO: &str = "[variants] s3::";
 const ON_SEAWEEDFS: &str = "[variants] s3+seaweedfs::";
 const ON_OTHER_BUCKETS: &[&str] = &["[variants]", "--skip", ON_MINIO, "--skip", ON_SEAWEEDFS];
+const KUBERNETES: &[&str] = &["cerrojo-tests/kubernetes"];
 const OTHER_VARIANTS: &[&str] = &["cerrojo-tests/postgres", "cerrojo-cli/serve_store"];
 const OTHER_STORES: &[&str] =
     &["cerrojo-tests/bucket", "cerrojo-tests/postgres", "cerrojo-tests/local"];
@@ -58,6 +59,7 @@ const PAGE: &str = "cerrojo-cli/serve_page";
 const SHELL_HOLD: &str = "shell::holds_for_many_ttls";
 const TESTBED: &[&str] = &[
     "cerrojo-testbed/etcd",
+    "cerrojo-testbed/kubernetes",
     "cerrojo-testbed/postgres",
     "cerrojo-testbed/redis",
     "cerrojo-testbed/zookeeper",
@@ -73,6 +75,7 @@ const PARTS: &[Part] = &[
     part("variants-buckets", Work::Tests(BUCKETS, ON_OTHER_BUCKETS)),
     part("variants-minio", Work::Tests(BUCKETS, &[ON_MINIO])),
     part("variants-seaweedfs", Work::Tests(BUCKETS, &[ON_SEAWEEDFS])),
+    part("variants-kubernetes", Work::Tests(KUBERNETES, VARIANTS)),
     part("variants-others", Work::Other(other_variants)),
     part("faults-redis", Work::Tests(REDIS, WITHOUT_THE_SUITE)),
     part("faults-consensus", Work::Tests(CONSENSUS, WITHOUT_THE_SUITE)),

@@ -47,6 +47,11 @@ impl Client {
         Ok(Self { connections: Connections::to(server), user })
     }
 
+    /// Gets the first credential. An exec plugin may need longer for that than a request is given.
+    pub(crate) async fn log_in(&self) -> Answer<()> {
+        self.user.credential().await.map(drop)
+    }
+
     /// The server's URL. It has no secret.
     pub(crate) fn server(&self) -> &str {
         &self.connections.server.url

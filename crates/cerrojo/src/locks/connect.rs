@@ -52,6 +52,11 @@ const SCHEMES: &[Scheme] = &[
         feature: Some(("http", cfg!(feature = "http"))),
     },
     Scheme {
+        names: &["kubernetes"],
+        example: "kubernetes://namespace",
+        feature: Some(("kubernetes", cfg!(feature = "kubernetes"))),
+    },
+    Scheme {
         names: &["postgres", "postgresql"],
         example: "postgres://user@host/database",
         feature: Some(("postgres", cfg!(feature = "postgres"))),
@@ -79,6 +84,7 @@ const SCHEMES: &[Scheme] = &[
 /// * `local:PATH` the embedded store in the folder PATH, which is a whole path;
 /// * `etcd:` and `etcds:`, as [`Etcd::connect`](crate::backend::etcd::Etcd::connect) reads them;
 /// * `http:` and `https:`, as [`Http::connect`](crate::backend::http::Http::connect) reads them: fenced if the server's store is;
+/// * `kubernetes:`, as [`Kubernetes::connect`](crate::backend::kubernetes::Kubernetes::connect) reads it;
 /// * `postgres:` and `postgresql:`, as [`Postgres::connect`](crate::backend::postgres::Postgres::connect) reads them: a URL, or keywords and
 ///   values behind the colon, as `postgres:host=db dbname=app`. [`init_store`] makes the tables;
 /// * `redis:` and its kin, as [`Redis::connect`](crate::backend::redis::Redis::connect) reads them: approximate;
@@ -137,6 +143,10 @@ async fn open(url: &str, options: &Options) -> Result<AnyLocker> {
                 Ok(with_tokens) => fenced(with_tokens, options),
                 Err(without_tokens) => approximate(without_tokens, options),
             })
+        }
+        #[cfg(feature = "kubernetes")]
+        "kubernetes" => {
+            Ok(fenced(crate::backend::kubernetes::Kubernetes::connect(url).await?, options))
         }
         #[cfg(feature = "postgres")]
         _ if knows("postgres", scheme) => {
@@ -203,7 +213,7 @@ pub enum Initialized {
 ///   right to use them for each role of `grant_to`. The role in the URL owns them from then on;
 /// * `s3:`, `gs:`, `az:` and `file:`: the object with the store's id, once [`Builder::init`](crate::backend::bucket::Builder::init) has
 ///   seen that the server obeys conditional writes;
-/// * all others need nothing: they are opened, which makes the folder of `local:`.
+/// * all others need nothing: they are opened, which makes the folder of `local:`, and the Lease with the id of `kubernetes:`.
 ///
 /// # Errors
 ///
