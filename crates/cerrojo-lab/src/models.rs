@@ -1,19 +1,19 @@
-//! Three small models whose every state is explored: Redlock, a lease with a fence, and a lock in a bucket.
+//! Small models whose every state is explored: Redlock, a lease with a fence, and a lock in one record.
 //!
 //! They model the algorithms, not Cerrojo's code. What they show holds within their stated bounds.
 
-mod bucket;
 mod exploration;
 mod fenced_lease;
+mod record;
 mod redlock;
 
-use bucket::Bucket;
 pub use exploration::Exploration;
 use exploration::{
     Expected::{Fails, Holds},
     explore,
 };
 use fenced_lease::Fence;
+use record::{Operator, Queue, Terms};
 use redlock::Redlock;
 
 /// Explores each variant. The result is the same on every run.
@@ -36,20 +36,43 @@ pub fn explore_all() -> Vec<Exploration> {
         explore("A lease with a fence", &Fence::Whole, Holds),
         explore("A lease without a fence", &Fence::Missing, Fails),
         explore("A lease with a fence that only writes raise", &Fence::RaisedByWrites, Fails),
-        explore("A lock in a bucket", &Bucket::Whole, Holds),
-        explore("A bucket whose clocks differ by more than the margin", &Bucket::NoMargin, Fails),
-        explore("A bucket, with validity from the answer", &Bucket::ValidityFromAnswer, Fails),
-        explore("A bucket, with renewals that start no new term", &Bucket::RenewalKeepsTerm, Fails),
+        explore("A lock in one record", &Terms::Whole, Holds),
+        explore("A record whose clocks differ by more than the margin", &Terms::NoMargin, Fails),
+        explore("A record, with validity from the answer", &Terms::ValidityFromAnswer, Fails),
+        explore("A record, with renewals that start no new term", &Terms::RenewalKeepsTerm, Fails),
         explore(
-            "A bucket, with renewals that drop a longer term",
-            &Bucket::RenewalDropsLongerTerm,
+            "A record, with renewals that drop a longer term",
+            &Terms::RenewalDropsLongerTerm,
             Fails,
         ),
         explore(
-            "A bucket, with releases without a condition",
-            &Bucket::ReleaseWithoutCondition,
+            "A record, with releases without a condition",
+            &Terms::ReleaseWithoutCondition,
             Fails,
         ),
+        explore("A record that is deleted, pruned and broken", &Operator::Whole, Holds),
+        explore(
+            "A condition that passes on a missing record",
+            &Operator::ConditionPassesOnMissing,
+            Fails,
+        ),
+        explore("A grant that creates a missing record", &Operator::GrantCreates, Fails),
+        explore("Tokens without a floor", &Operator::NoFloor, Fails),
+        explore("Tokens from the floor alone", &Operator::OnlyFloor, Fails),
+        explore("A prune without a condition", &Operator::PruneWithoutCondition, Fails),
+        explore("A broken lease that is renewed", &Operator::BrokenLeaseRenews, Fails),
+        explore("A broken lease that counts as free", &Operator::BrokenLeaseIsFree, Fails),
+        explore("A break without a condition", &Operator::BreakWithoutCondition, Fails),
+        explore("A break whose retry chooses again", &Operator::BreakChoosesAgain, Fails),
+        explore("A break that names only the owner", &Operator::BreakByOwner, Fails),
+        explore("A queue in a record, with two readers", &Queue::Whole, Holds),
+        explore("A queue in a record, with two writers", &Queue::WholeWithTwoWriters, Holds),
+        explore("A queue that calls only those who fit", &Queue::NoChallenge, Fails),
+        explore("A queue without a rest between calls", &Queue::NoRest, Fails),
+        explore("A second call that restarts the time", &Queue::SecondCallRestarts, Fails),
+        explore("An eviction without a call", &Queue::EvictionWithoutCall, Fails),
+        explore("A call that starts no new term", &Queue::CallKeepsTerm, Fails),
+        explore("Readers that ignore waiters", &Queue::ReadersIgnoreWaiters, Fails),
     ]
 }
 
@@ -69,6 +92,20 @@ mod tests {
     fn another_result_is_not_expected() {
         assert!(!explore("", &Fence::Missing, Holds).is_expected);
         assert!(!explore("", &Fence::Whole, Fails).is_expected);
+    }
+
+    #[test]
+    fn a_grant_that_creates_the_record_repeats_a_token() {
+        let way = explore("", &Operator::GrantCreates, Fails).way.unwrap();
+        let last = "A client now relies on token 1, after a grant of token 1.";
+        assert_eq!(way.last().unwrap(), last, "{way:#?}");
+    }
+
+    #[test]
+    fn without_a_challenge_a_dead_writer_keeps_readers_out() {
+        let way = explore("", &Queue::NoChallenge, Fails).way.unwrap();
+        let last = "The dead have kept out a live waiter for longer than their terms allow.";
+        assert_eq!(way.last().unwrap(), last, "{way:#?}");
     }
 
     #[test]

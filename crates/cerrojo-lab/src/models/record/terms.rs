@@ -1,26 +1,28 @@
-//! A lock in one object of a bucket, with one writer and two readers.
+//! The terms of holders and their ends, with one writer and two readers.
 //!
 //! Each write names the version that it was made on, and may arrive at any later time or never. No two versions are equal, so a
-//! second copy does nothing. A client learns of its write only by a look, which covers a success, a lost answer and a wrong 412.
-//! Time passes in ticks, which all clients count alike. An object is never deleted here.
+//! second copy does nothing. A client learns of its write only by a look, which covers a success, a lost answer and a wrong conflict.
+//! Time passes in ticks, which all clients count alike. The record is never deleted here.
 
 use stateright::Property;
 
-use super::exploration::{Question, Rules};
+use super::{LEASE_IS_MISSING, at, exclude, name, update};
+use crate::models::exploration::{Question, Rules};
 
 const CLIENTS: usize = 3;
+const WRITERS: usize = 1;
 const WRITER: usize = 0;
 const WRITES_MAX: usize = 3;
 const TICKS_MAX: u8 = 3;
 /// A grant has the long TTL. A renewal has either.
 const LONG: u8 = 2;
 const SHORT: u8 = 1;
-/// How far the store's `Date` is ahead of its `Last-Modified`.
+/// How far the store's time of an answer is ahead of its time of a write.
 const SKEW: u8 = 1;
 
 /// The algorithm, or the one rule that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bucket {
+pub(in crate::models) enum Terms {
     Whole,
     NoMargin,
     ValidityFromAnswer,
@@ -30,11 +32,11 @@ pub(super) enum Bucket {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
-pub(super) struct State {
+pub(in crate::models) struct State {
     now: u8,
     /// All writes. Each version is named by the index of its write.
     writes: Vec<Write>,
-    /// The current version. `None`: the free object at the start.
+    /// The current version. `None`: the free record at the start.
     current: Option<usize>,
     clients: [Client; CLIENTS],
 }
@@ -75,7 +77,7 @@ struct Client {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Step {
+pub(in crate::models) enum Step {
     Tick,
     Look(usize),
     Acquire(usize),
@@ -92,7 +94,7 @@ impl Holder {
 
 impl State {
     fn client(&self, client: usize) -> Client {
-        self.clients.get(client).copied().unwrap_or_default()
+        at(&self.clients, client)
     }
 
     fn record(&self, version: Option<usize>) -> Record {
@@ -121,7 +123,7 @@ impl State {
     fn send(&mut self, by: usize, ttl: u8, own: Option<Holder>) {
         let mut record = self.draft(by);
         record.token = record.token.max(own.map_or(0, |own| own.token));
-        record.holders.iter_mut().skip(by).take(1).for_each(|place| *place = own);
+        update(&mut record.holders, by, |place| *place = own);
         self.writes.push(Write {
             by,
             on: self.client(by).seen,
@@ -137,11 +139,7 @@ impl State {
     }
 }
 
-fn exclude(one: usize, other: usize) -> bool {
-    one != other && (one == WRITER || other == WRITER)
-}
-
-impl Bucket {
+impl Terms {
     fn look(self, state: &State, client: usize) -> Client {
         let mut own = Client { seen: state.current, ..state.client(client) };
         let margin = if self == Self::NoMargin { 0 } else { SKEW };
@@ -153,11 +151,7 @@ impl Bucket {
                     let by_store =
                         write.written_at.unwrap_or(state.now) + write.ttl + margin - SKEW;
                     let end = (state.now + write.ttl).min(by_store);
-                    own.ends
-                        .iter_mut()
-                        .skip(term)
-                        .take(1)
-                        .for_each(|known| *known = known.or(Some(end)));
+                    update(&mut own.ends, term, |known| *known = known.or(Some(end)));
                 } else if !own.has_released {
                     let from =
                         if self == Self::ValidityFromAnswer { state.now } else { write.sent_at };
@@ -187,7 +181,7 @@ impl Bucket {
     fn writes_of(state: &State, client: usize) -> Vec<Step> {
         let is_blocked = (0..)
             .zip(state.draft(client).holders)
-            .any(|(other, holder)| holder.is_some() && exclude(client, other));
+            .any(|(other, holder)| holder.is_some() && exclude(WRITERS, client, other));
         let own = state.client(client);
         match state.own(client) {
             _ if state.writes.len() == WRITES_MAX || own.has_released => Vec::new(),
@@ -200,7 +194,7 @@ impl Bucket {
     }
 }
 
-impl Rules for Bucket {
+impl Rules for Terms {
     type State = State;
     type Step = Step;
 
@@ -228,8 +222,7 @@ impl Rules for Bucket {
 
     fn after(&self, state: &State, step: &Step) -> State {
         let mut next = state.clone();
-        let mut set =
-            |client, own| next.clients.iter_mut().skip(client).take(1).for_each(|old| *old = own);
+        let mut set = |client, own| update(&mut next.clients, client, |old| *old = own);
         match *step {
             Step::Tick => next.now += 1,
             Step::Look(client) => set(client, self.look(state, client)),
@@ -246,24 +239,18 @@ impl Rules for Bucket {
             }
             Step::Arrive(write) => {
                 next.current = Some(write);
-                next.writes
-                    .iter_mut()
-                    .skip(write)
-                    .take(1)
-                    .for_each(|write| write.written_at = Some(state.now));
+                update(&mut next.writes, write, |write| write.written_at = Some(state.now));
             }
         }
         next
     }
 
     fn tell(&self, before: &State, step: &Step) -> String {
-        let name = |client| {
-            if client == WRITER { "The writer".to_owned() } else { format!("Reader {client}") }
-        };
+        let name = |client| name(WRITERS, client);
         let write = before.writes.len() + 1;
         match *step {
             Step::Tick => "A tick passes.".to_owned(),
-            Step::Look(client) => format!("{} looks at the object.", name(client)),
+            Step::Look(client) => format!("{} looks at the record.", name(client)),
             Step::Acquire(client) => {
                 format!("{} sends write {write}, which takes the lock.", name(client))
             }
@@ -279,19 +266,17 @@ impl Rules for Bucket {
 
     fn violation(state: &State) -> Option<String> {
         let mut pairs = (0..CLIENTS).flat_map(|one| (0..one).map(move |other| (one, other)));
-        let is_in_object =
+        let is_in_record =
             |client| state.record(state.current).holders.get(client).is_some_and(Option::is_some);
         let token = |client| state.client(client).token;
-        if (0..CLIENTS).any(|client| state.holds(client) && !is_in_object(client)) {
-            return Some(
-                "A client now relies on a lease that the object does not have.".to_owned(),
-            );
+        if (0..CLIENTS).any(|client| state.holds(client) && !is_in_record(client)) {
+            return Some(LEASE_IS_MISSING.to_owned());
         }
         pairs.find_map(|(one, other)| match (token(one), token(other)) {
             (Some(one), Some(other)) if one == other => {
                 Some(format!("Two clients have token {one}."))
             }
-            _ if exclude(one, other) && state.holds(one) && state.holds(other) => {
+            _ if exclude(WRITERS, one, other) && state.holds(one) && state.holds(other) => {
                 Some("The writer and a reader now both act as holders.".to_owned())
             }
             _ => None,
