@@ -27,6 +27,8 @@ mod records;
 mod settings;
 mod slot;
 mod store;
+#[cfg(test)]
+mod tests;
 mod waiting;
 
 pub(crate) use self::store::read_id;

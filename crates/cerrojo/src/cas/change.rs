@@ -8,7 +8,8 @@
 //! * Validity counts from just before the write whose id is in the record. That may be an earlier attempt of the same call.
 //! * After an acquire without an answer, `give_back` writes a new version, so that the acquire cannot take effect later.
 //!
-//! `cerrojo-lab models` explores these rules, but without deletions, breaks and drift. The test program `bucket` covers the first two.
+//! `cerrojo-lab models` explores these rules, with deletions, breaks and the queue. It leaves out drift, permits, tokens from a
+//! bucket's clock, and the queue's rules that use the store's clock.
 
 use std::time::Duration;
 
@@ -188,10 +189,11 @@ impl<R: Records, T> Change<'_, R, T> {
     }
 
     fn lacks_floor(&self, known: &Known<R::Version>) -> bool {
-        known.view.floor.is_none() && !self.store.settings.has_tokens_by_time
+        known.version.is_none() && !self.store.settings.has_tokens_by_time
     }
 
-    /// The next look has a floor. A free record grants nothing, so it does not matter when or how often this write arrives.
+    /// The next look has a floor. A free record grants nothing, so this write may arrive late, even after a deletion. A grant
+    /// that created the record could then repeat a token.
     async fn create_free(&mut self) -> Answer<()> {
         self.patience.bound(self.store.confirm()).await?;
         let (key, free) = (Key::Of(Kind::Lock, self.name), Record::new(self.store.id));
@@ -206,6 +208,7 @@ impl<R: Records, T> Change<'_, R, T> {
         mut record: Record,
         value: T,
     ) -> Answer<Option<Changed<T>>> {
+        // Only in a store without floors.
         let is_first = known.version.is_none();
         if is_first {
             // Where the store is gone, nothing is granted.
@@ -229,7 +232,7 @@ impl<R: Records, T> Change<'_, R, T> {
             // Refused or never sent: a look would fail in the same way.
             self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
         })?;
-        if is_first && self.store.settings.has_tokens_by_time {
+        if is_first {
             // The first token comes from the time of the write, which only a read shows.
             (self.may_have_written, known.asked_at, known.view.has_write_under_way) =
                 (true, None, false);

@@ -128,7 +128,7 @@ impl<'a> Draft<'a> {
             self.queue.leave(owner, Some(share));
             return Decision::Write(Ok(Turn::Removed));
         }
-        let has_evicted = self.evict(Some(asker));
+        let evicted = self.evict(Some(asker));
         // A broken lease of the same owner must end first.
         let held =
             |holder: &Holder| if holder.owner == owner { Share::Exclusive } else { holder.share };
@@ -140,10 +140,7 @@ impl<'a> Draft<'a> {
             self.grant(request, owner);
             return Decision::Write(Ok(Turn::Granted));
         }
-        if has_evicted {
-            self.queue.call_those_before(asker);
-        }
-        self.queue.call_the_blocker(held, asker);
+        self.queue.call_the_blockers(held, asker, evicted);
         match stay {
             Stay::Yes { answer_limit, may_join }
                 if !matches!(admission, Admission::OtherTotal(_)) =>
@@ -162,11 +159,11 @@ impl<'a> Draft<'a> {
         Decision::write_if(self.queue.is_changed(), turn)
     }
 
-    /// Removes the waiters that have ignored a call, but never the asker. Says whether one of them had a place.
-    pub(super) fn evict(&mut self, asker: Option<Asker>) -> bool {
-        // A client that watches a term sees its end up to 1 % late.
-        let end_secs =
-            |term: &Term| Some(term.at?.saturating_add((term.ttl() * 101 / 100).as_secs() + 1));
+    /// Removes the waiters that have ignored a call, but never the asker. Returns how many of them had a place.
+    pub(super) fn evict(&mut self, asker: Option<Asker>) -> usize {
+        // A waiter sees the end of a term late: by the margin, and by 1 % of the TTL.
+        let seen_after = |term: &Term| (term.ttl() * 101 / 100 + self.view.margin).as_secs() + 1;
+        let end_secs = |term: &Term| Some(term.at?.saturating_add(seen_after(term)));
         let ends = self.ended.iter().flat_map(Holder::terms).filter_map(end_secs);
         let free_since = self.view.written_secs.map(|written| ends.fold(written, u64::max));
         self.queue.evict(&self.record.holders, free_since, asker)
@@ -311,9 +308,17 @@ impl<'a> Draft<'a> {
         Decision::write_if(has_ended, Err(not_held(self.name)))
     }
 
-    /// The owner and token of each holder, in the order of [`Draft::holders`].
-    pub(super) fn grants(&self) -> impl Iterator<Item = Whose> {
-        self.record.holders.iter().map(|holder| Whose { owner: holder.owner, token: holder.token })
+    /// The grants of the holder that is shown as `only`, or of all. Those that have ended count too: a renewal may be on its way.
+    pub(super) fn grants(&self, only: Option<&str>) -> Vec<Whose> {
+        let all = self.record.holders.iter().chain(&self.ended);
+        let meant = all.filter(|holder| only.is_none_or(|only| holder.owner.short() == only));
+        meant.map(|holder| Whose { owner: holder.owner, token: holder.token }).collect()
+    }
+
+    /// The earliest holder that has one of these grants.
+    pub(super) fn first_of(&self, grants: &[Whose]) -> Option<HolderInfo> {
+        let is_meant = |holder: &Holder| grants.iter().any(|whose| whose.is(holder));
+        self.holders().nth(self.record.holders.iter().position(is_meant)?)
     }
 
     pub(super) fn holders(&self) -> impl Iterator<Item = HolderInfo> {

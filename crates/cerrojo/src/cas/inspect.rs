@@ -134,13 +134,10 @@ impl<R: Records> Store<R> {
         only: Option<&str>,
         when: Break,
     ) -> Result<Option<HolderInfo>> {
-        let mut chosen: Option<(Vec<Whose>, Vec<HolderInfo>)> = None;
+        let (mut chosen, mut first) = (None::<Vec<Whose>>, None);
         let step = |draft: &mut Draft<'_>| {
-            let (victims, shown) = chosen.get_or_insert_with(|| {
-                let all = draft.grants().zip(draft.holders());
-                all.filter(|(_, holder)| only.is_none_or(|only| holder.owner == only)).unzip()
-            });
-            let first = shown.first().map(|holder| HolderInfo { broken: true, ..holder.clone() });
+            let victims = chosen.get_or_insert_with(|| draft.grants(only));
+            first = first.take().or_else(|| draft.first_of(victims));
             let is_changed = match when {
                 Break::AtExpiry => draft.close(victims),
                 Break::Now => {
@@ -149,12 +146,12 @@ impl<R: Records> Store<R> {
                 }
             };
             // What is reported as free must not be renewed by a client that has not seen it end.
-            Decision::write_if(is_changed || draft.has_ended_holders(), first)
+            Decision::write_if(is_changed || draft.has_ended_holders(), ())
         };
         let slot = self.slots.of(name);
-        let first = self.change(&slot, Call::with_a_look(), step).await?.value;
+        self.change(&slot, Call::with_a_look(), step).await?;
         slot.freed.notify_waiters();
-        Ok(first)
+        Ok(first.map(|holder| HolderInfo { broken: true, ..holder }))
     }
 
     /// Removes ended leases and dead waiters from their records, and deletes the records that have been free for long enough.

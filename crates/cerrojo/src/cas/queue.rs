@@ -5,7 +5,7 @@
 //!
 //! * by the write that makes it fit;
 //! * by a request that only this waiter keeps out, such as a reader behind a waiting writer;
-//! * by a request behind it that has just evicted another waiter, so that many dead ones cost no more time than two;
+//! * by a request that only waiters keep out, and that has just evicted one, so that many dead ones cost little more time than two;
 //! * by a request that joins, if it has been silent for a minute, so that the dead do not pile up behind a lasting holder.
 //!
 //! After joining or answering, a waiter *rests*: for a while only the first rule calls it.
@@ -27,6 +27,8 @@ use crate::{
 
 /// Further requests wait outside the queue.
 const WAITERS_MAX: usize = 500;
+/// For each eviction, this many more are called. If all were, their answers could use up a store's rate of writes.
+const CALLS_PER_EVICTION: usize = 8;
 /// A request that joins calls this many waiters that have been silent for this long. That removes more than it adds.
 const OLD_CALLS_MAX: usize = 2;
 const OLD_SECS: u64 = 60;
@@ -135,8 +137,9 @@ impl<'a> Queue<'a> {
             }
             return;
         }
-        self.call_the_oldest();
-        if self.waiters.len() < WAITERS_MAX && !self.view.is_full {
+        let has_room = self.waiters.len() < WAITERS_MAX && !self.view.is_full;
+        self.call_the_oldest(has_room);
+        if has_room {
             let Asker { owner, share } = asker;
             let (standing, since, who) =
                 (Standing::Resting, self.view.store_secs(), identity.into());
@@ -164,7 +167,7 @@ impl<'a> Queue<'a> {
         Some(info)
     }
 
-    /// Removes the waiters that have ignored a call, but never the asker. Says whether one of them had a place.
+    /// Removes the waiters that have ignored a call, but never the asker. Returns how many of them had a place.
     ///
     /// `free_since` is the second of the store's clock since which the holders are as they are now.
     pub(super) fn evict(
@@ -172,15 +175,16 @@ impl<'a> Queue<'a> {
         holders: &[Holder],
         free_since: Option<u64>,
         asker: Option<Asker>,
-    ) -> bool {
+    ) -> usize {
         let (before, view, now) = (self.standing().count(), self.view, self.now);
-        let is_deserted = self.is_deserted(holders, free_since);
+        let has_place = asker.is_some_and(|asker| self.has(asker));
+        let is_deserted = !has_place && self.is_deserted(holders, free_since);
         self.remove(|waiter| {
             let is_late =
                 waiter.standing != Standing::Resting && view.watch.end_of_waiter(waiter) <= now;
             (is_late || is_deserted) && !asker.is_some_and(|asker| asker.is(waiter))
         });
-        self.standing().count() < before
+        before - self.standing().count()
     }
 
     /// Whether a waiter has fitted for so long that any live one would have entered or evicted it. With this rule, a client
@@ -209,21 +213,23 @@ impl<'a> Queue<'a> {
         self.call(self.fitting(holders));
     }
 
-    pub(super) fn call_the_blocker(&mut self, held: Load, asker: Asker) {
-        let blocker = self.blocker(held, asker).filter(|(_, waiter)| self.has_rested(waiter));
-        self.call(blocker.map(|(index, _)| index));
+    /// If only waiters keep the asker out, this calls the one that does. After evictions it calls more of those before the asker.
+    pub(super) fn call_the_blockers(&mut self, held: Load, asker: Asker, evicted: usize) {
+        let Some(blocker) = self.blocker(held, asker) else { return };
+        let rested = |(index, waiter): (usize, &Waiter)| self.has_rested(waiter).then_some(index);
+        let suspects = self.before(asker).filter_map(rested).take(evicted * CALLS_PER_EVICTION);
+        self.call(suspects.chain(rested(blocker)).collect::<Vec<_>>());
     }
 
-    pub(super) fn call_those_before(&mut self, asker: Asker) {
-        let rested = self.before(asker).filter(|(_, waiter)| self.has_rested(waiter));
-        self.call(rested.map(|(index, _)| index).collect::<Vec<_>>());
-    }
-
-    fn call_the_oldest(&mut self) {
+    /// A request that finds no room tries at each look. So it calls only when all have been silent for long.
+    fn call_the_oldest(&mut self, has_room: bool) {
         let old_secs = self.view.store_secs().unwrap_or(0).saturating_sub(OLD_SECS);
         let since = |(index, waiter): (usize, &Waiter)| Some((waiter.term.at?, index));
         let mut old: Vec<_> =
             self.standing().filter_map(since).filter(|(at, _)| *at < old_secs).collect();
+        if !has_room && old.len() < self.waiters.len() {
+            return;
+        }
         old.sort_unstable();
         let called = self.waiters.iter().filter(|it| it.standing != Standing::Resting).count();
         self.call(

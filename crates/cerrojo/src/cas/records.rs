@@ -123,13 +123,11 @@ impl<V> Look<V> {
         Self { found, written_secs: None, now_secs: None, floor: None, foreign: None }
     }
 
-    /// Adds the least token of the lock's next grant. A look at a lock that exists must have one.
+    /// Adds the least token of the lock's next grant. A look at a lock must have one, unless the record is missing.
     ///
     /// Tokens count up from the floor, so it keeps them rising when the record is deleted. It must exceed all tokens of the
     /// name's deleted records. Take a revision number of the whole store, or its clock in microseconds. A store that has neither
     /// gives 1, and its locks are never deleted.
-    ///
-    /// If the look at a missing record has no floor, the engine creates a free record and reads that.
     pub fn with_floor(self, floor: NonZeroU64) -> Self {
         Self { floor: Some(floor), ..self }
     }

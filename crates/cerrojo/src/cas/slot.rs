@@ -45,6 +45,8 @@ pub(super) struct View {
     pub(super) written_secs: Option<u64>,
     /// The record is too long for one more holder or waiter.
     pub(super) is_full: bool,
+    /// The margin of the store's clock, or zero if that ends no lease.
+    pub(super) margin: Duration,
     /// The least token of the next grant, by the last look.
     pub(super) floor: Option<NonZeroU64>,
     /// The store's time at the last look, and ours.

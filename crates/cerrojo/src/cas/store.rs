@@ -124,7 +124,7 @@ impl<R: Records> Store<R> {
             ..Sighting::after(asked_at)
         };
         known.view.store_time = secs.map(|secs| (secs, Instant::now())).or(known.view.store_time);
-        known.view.floor = look.floor;
+        (known.view.floor, known.view.margin) = (look.floor, margin.unwrap_or_default());
         known.learn(record.zip(look.found.map(|(_, version)| version)), sighting);
         Ok(())
     }

@@ -22,8 +22,8 @@ use crate::{
 };
 
 /// When a term ends, each waiter acts this much later than the one before it. So one write does the work of all.
-const STAGGER: Duration = Duration::from_millis(25);
-const STAGGER_MAX: Duration = Duration::from_secs(1);
+const STAGGER: Duration = Duration::from_millis(20);
+const STAGGER_MAX: Duration = Duration::from_millis(200);
 /// The pauses before the next try to join, if the store limits the rate of writes. The holder needs those writes more.
 const JOIN_PAUSES: Pauses = Pauses::millis(4_000, 120_000);
 

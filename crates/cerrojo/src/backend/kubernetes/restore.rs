@@ -97,8 +97,7 @@ impl Versions {
         let text = format!(
             "the cluster's versions have gone back {}, as after a restore of its etcd, so tokens would repeat. Stop all clients, \
              run `kubectl -n {} delete lease {STORE}`, start them again, and let each fence adopt the new store",
-            fall.text,
-            self.api.namespace
+            fall.text, self.api.namespace
         );
         Err(RequestError::new(Cause::Corrupt, text))
     }
