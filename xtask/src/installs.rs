@@ -176,9 +176,10 @@ fn finds_a_host_without_modules(site: &Site) -> Outcome {
 }
 
 /// The modules that need a feature.
-const MODULES: [&str; 9] = [
+const MODULES: [&str; 10] = [
     "backend/etcd",
     "backend/http",
+    "backend/kubernetes",
     "backend/local",
     "backend/postgres",
     "backend/redis",
@@ -236,8 +237,17 @@ fn documents_every_feature(site: &Site) -> Outcome {
 const INSTALLED: &str = ".local/bin/cerrojo";
 
 /// A scheme of each store, as the program lists them when it refuses a URL.
-const STORES: [&str; 8] =
-    ["local:", "postgres:", "etcd:", "zookeeper:", "redis:", "redlock:", "s3:", "https:"];
+const STORES: [&str; 9] = [
+    "local:",
+    "postgres:",
+    "etcd:",
+    "zookeeper:",
+    "kubernetes:",
+    "redis:",
+    "redlock:",
+    "s3:",
+    "https:",
+];
 
 /// The prefixes of glibc's file names.
 const LIBC: [&str; 3] = ["libc.so", "libm.so", "ld-linux"];

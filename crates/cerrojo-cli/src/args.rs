@@ -57,6 +57,7 @@ use crate::exit;
 pub(crate) struct Args {
     /// The store that keeps the locks. Fenced: `local:` (this machine, default folder), `local:FOLDER`,
     /// `postgres://USER@HOST/DATABASE`, `etcd://HOST:PORT,HOST:PORT`, `zookeeper://HOST:PORT,HOST:PORT`,
+    /// `kubernetes://` (the cluster of this pod or of kubectl), `kubernetes://NAMESPACE`,
     /// `s3://BUCKET/PREFIX` (also `gs:`, `az:`, `file:`). Approximate:
     /// `redis://HOST:PORT`, `redlock://HOST:PORT,HOST:PORT,HOST:PORT`. The store of a `cerrojo serve`:
     /// `https://HOST:PORT`. If the URL has a password, use CERROJO_STORE instead

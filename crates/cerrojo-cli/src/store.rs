@@ -119,7 +119,8 @@ pub(crate) fn check_minimum_hold(
             "--hold-at-least cannot work in `memory:`, whose locks end with this process: use `local:` or a server",
         );
     }
-    // Only a hold of less than one TTL is released. A longer one expires, which such a bucket shows only to a long waiter.
+    // Only a hold of less than one TTL is released. A longer one expires, which a bucket or Kubernetes without
+    // a clock shows only to a long waiter.
     let waits_for_expiry =
         !lock_args.nonblock && lock_args.wait.is_none_or(|wait| wait > hold.get());
     if option(url, "clock_margin_ms") == Some("off") && hold > ttl && !waits_for_expiry {
@@ -204,7 +205,7 @@ pub(crate) fn exists(url: &str, output: Output) -> Result<bool, Failure> {
     Ok(exists)
 }
 
-/// The queue of a name. `None`: the store has none, as a bucket.
+/// The queue of a name. `None`: the store cannot list one.
 pub(crate) async fn waiters(
     store: &AnyLocker,
     name: &LockName,
