@@ -1,8 +1,10 @@
 //! Starts new servers for each store, and returns its URL.
 
-use std::{any::Any, io};
+use std::{any::Any, io, time::Duration};
 
-use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
+use cerrojo_testbed::{
+    EtcdServer, KubeCluster, KubeUser, PostgresServer, RedisServer, ZooKeeperServer,
+};
 
 /// The URL of a store, and its servers.
 pub type Running = (String, Box<dyn Any>);
@@ -38,3 +40,30 @@ pub const STORES: [Row; 5] = [
         Ok((format!("zookeeper://{}", server.address()), Box::new(server)))
     }),
 ];
+
+/// A store in Kubernetes. It is not among [`STORES`], because a cluster starts slowly, and so tests share one.
+#[derive(Debug)]
+pub struct KubeStore {
+    pub namespace: String,
+    /// Of the service account `cerrojo`, which has exactly the rights of `deploy/kubernetes/role.yaml`.
+    pub token: String,
+    /// It names its kubeconfig, so no other is looked for. It also names the server, so a test can put a proxy there.
+    pub url: String,
+}
+
+impl KubeStore {
+    /// Makes a new namespace with the Role.
+    pub fn on(cluster: &KubeCluster) -> io::Result<Self> {
+        let (namespace, port) = (cluster.namespace()?, cluster.port());
+        let role = include_str!("../../../deploy/kubernetes/role.yaml");
+        cluster
+            .kubectl_with_input(&["create", "-n", &namespace, "--validate=false", "-f-"], role)?;
+        let token = cluster.token(&namespace, "cerrojo", Duration::from_secs(86_400))?;
+        let lease = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/none");
+        cluster.await_status(&token, &lease, 404)?;
+        let file = cluster.kubeconfig(KubeUser::Token(&token), port, &namespace)?;
+        let url =
+            format!("kubernetes://?kubeconfig={}&server=https://127.0.0.1:{port}", file.display());
+        Ok(Self { namespace, token, url })
+    }
+}

@@ -45,6 +45,11 @@ pub(crate) trait Store: Send + Sync {
     fn site(&self) -> Box<dyn Place>;
     /// A place on a server of its own, which the test may break.
     fn alone(&self) -> Box<dyn Place>;
+
+    /// The names of the common tests that do not fit the store.
+    fn left_out(&self) -> &'static [&'static str] {
+        &[]
+    }
 }
 
 /// A store behind a password, and a folder in which it is the command's store.
@@ -78,6 +83,10 @@ pub(crate) fn tests<S: Store + Default + 'static>(own: &[Tests<S>]) -> Vec<Trial
     common.extend(facts.is_fenced.then_some(fenced::TESTS));
     common.extend(facts.has_sessions.then_some(sessions::TESTS));
     let mut all = named::<dyn Store>(&(servers.clone() as _), &common);
+    for name in servers.left_out() {
+        let place = all.iter().position(|test| test.name().ends_with(name));
+        all.remove(place.unwrap_or_else(|| panic!("there is no test {name}")));
+    }
     all.extend(named(&servers, own));
     all
 }

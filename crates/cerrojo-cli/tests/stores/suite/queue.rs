@@ -88,6 +88,38 @@ pub(crate) fn dead_waiters_leave(world: &World) {
     world.leave("frozen", stopped);
 }
 
+/// The waiters of a bucket and of Kubernetes send no heartbeats. A place ends only when it is in somebody's way.
+pub(crate) fn dead_waiters_are_evicted(world: &World) {
+    let _readers =
+        ["killed", "stopped"].map(|name| world.enter(name, &[name, "-s", "--ttl", "10m"]));
+    waiter(world, ("dead", 1), &["killed"]).signal(Signal::KILL);
+    let stopped = waiter(world, ("frozen", 1), &["stopped"]);
+    let holder = world.enter("busy", &["busy", "--ttl", "10m"]);
+    let (late, next) =
+        (waiter(world, ("late", 1), &["busy"]), waiter(world, ("next", 2), &["busy"]));
+    freeze(world, &late);
+    freeze(world, &stopped);
+    world.leave("busy", holder);
+    let readers =
+        ["killed", "stopped"].map(|name| world.start_script(&[name, "-s", "-w", WAIT], "true"));
+    let readers = readers.map(Running::finish);
+    stopped.signal(Signal::CONT);
+    world.await_file("next");
+    late.signal(Signal::CONT);
+    readers.iter().for_each(|reader| reader.assert_code(0));
+    assert_eq!(queue(world, "killed").len(), 0);
+    for name in ["stopped", "busy"] {
+        eventually("it joins again", || queue(world, name).len() == 1);
+    }
+    assert!(!world.path("late").exists() && !world.path("frozen").exists());
+    world.leave("next", next);
+    std::fs::remove_file(world.path("stopped")).unwrap();
+    for (tag, waiter) in [("late", late), ("frozen", stopped)] {
+        world.await_file(tag);
+        world.leave(tag, waiter);
+    }
+}
+
 pub(crate) fn waiters_are_seen_and_removed(world: &World) {
     let _reader = world.enter("first", &["x", "-s", "--ttl", "10m"]);
     let writer = waiter(world, ("deploy-4f2a", 1), &["x"]);
