@@ -1,5 +1,6 @@
 //! The store in Kubernetes: the conformance suite on a real API server, and what is peculiar to Leases.
 
+mod access;
 mod client_go;
 mod faults;
 mod objects;
@@ -16,6 +17,7 @@ fn main() -> ExitCode {
         let leases = [client_go::tests(), requests::tests(), objects::tests()];
         vec![
             Group::waiting("faults", faults::tests()),
+            Group::waiting("access", access::tests()),
             Group::waiting("leases", leases.into_iter().flatten()),
         ]
     })

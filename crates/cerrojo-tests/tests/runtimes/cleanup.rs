@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use crate::site::{ENDLESS_MS, behind_proxy, connect, on};
 
 pub(crate) fn tests() -> Vec<Trial> {
-    let stores = &["local", "postgres", "redis"];
+    let stores = &["local", "postgres", "redis", "kubernetes"];
     // Proves: clean-up
     let name = "a_request_that_does_not_wait_is_not_refused_by_a_guard_that_was_dropped";
     let mut tests = on(name, stores, asks_again);
@@ -23,12 +23,14 @@ pub(crate) fn tests() -> Vec<Trial> {
     let name = "a_writer_that_was_refused_keeps_no_reader_out";
     tests.extend(on(
         name,
-        &["local", "postgres", "redis", "redlock", "etcd", "zookeeper"],
+        &["local", "postgres", "redis", "redlock", "etcd", "zookeeper", "kubernetes"],
         refused_writer,
     ));
     // Proves: clean-up
     let name = "the_end_of_a_runtime_releases_all_its_locks_together";
-    tests.extend(on(name, &["postgres", "redis"], all_are_released));
+    tests.extend(on(name, &["postgres", "redis"], |url| all_are_released(url, 300)));
+    // An API server writes only a few hundred times a second, and a busy one far less.
+    tests.extend(on(name, &["kubernetes"], |url| all_are_released(url, 5)));
     tests
 }
 
@@ -79,21 +81,19 @@ fn refused_writer(url: &str) -> Outcome {
     })
 }
 
-const GUARDS: usize = 300;
-
 /// The store is far away, so one release after another would take too long.
-fn all_are_released(url: &str) -> Outcome {
+fn all_are_released(url: &str, count: usize) -> Outcome {
     let (proxy, by_proxy) = behind_proxy(url)?;
     proxy.delay(Direction::ToServer, millis(15))?;
     let observer = runtime();
     let others = observer.block_on(connect(url))?;
     for (place, end) in [("main", in_main as End), ("tasks", in_tasks), ("outside", outside)] {
         let runtime = runtime();
-        let guards = runtime.block_on(acquire(&by_proxy, place))?;
+        let guards = runtime.block_on(acquire(&by_proxy, place, count))?;
         end(runtime, guards);
         // The program would be gone now.
         proxy.hold(Direction::ToServer)?;
-        let left = observer.block_on(others.list(None, GUARDS))?.len();
+        let left = observer.block_on(others.list(None, count))?.len();
         assert_eq!(left, 0, "locks are left of guards in: {place}");
         proxy.flow(Direction::ToServer)?;
         proxy.delay(Direction::ToServer, millis(15))?;
@@ -101,10 +101,10 @@ fn all_are_released(url: &str) -> Outcome {
     Ok(())
 }
 
-async fn acquire(url: &str, prefix: &str) -> Result<Vec<AnyGuard>> {
+async fn acquire(url: &str, prefix: &str, count: usize) -> Result<Vec<AnyGuard>> {
     let locks = connect(url).await?;
     let one = |number| locks.acquire(format!("{prefix}/{number}")).ttl(ttl(ENDLESS_MS));
-    try_join_all((0..GUARDS).map(|number| one(number).into_future())).await
+    try_join_all((0..count).map(|number| one(number).into_future())).await
 }
 
 type End = fn(Runtime, Vec<AnyGuard>);

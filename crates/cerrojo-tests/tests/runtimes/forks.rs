@@ -26,15 +26,19 @@ const HELD: [&str; 3] = ["dropped", "released", "outlives"];
 pub(crate) fn tests() -> Vec<Trial> {
     // Proves: owner-only
     let name = "a_forked_child_neither_releases_nor_renews_nor_waits_for_its_parent";
-    let mut all = on(name, &["postgres", "redis", "redlock"], child_changes_nothing);
+    let mut all = on(name, &["postgres", "redis", "redlock", "kubernetes"], child_changes_nothing);
     let name = "a_guard_in_a_forked_child_looks_held_no_longer_than_its_validity";
     all.extend(on(name, &["redis"], childs_guard_expires));
     let name = "a_forked_child_neither_sends_its_parents_calls_nor_reads_their_answers";
-    all.extend(on(name, &["postgres", "redis"], child_leaves_connections_alone));
+    all.extend(on(name, &["postgres", "redis", "kubernetes"], child_leaves_connections_alone));
     let name = "a_forked_child_retries_no_release_of_its_parent";
-    all.extend(on(name, &["redis"], child_retries_nothing));
-    let on_s3 =
-        Trial::test("s3::a_forked_child_sends_no_request_of_its_parent", child_sends_nothing);
+    all.extend(on(name, &["redis", "kubernetes"], child_retries_nothing));
+    let name = "a_forked_child_sends_no_request_of_its_parent";
+    all.extend(on(name, &["kubernetes"], child_sends_nothing));
+    let on_s3 = Trial::test(format!("s3::{name}"), || {
+        let server = BucketServer::start(Cloud::S3)?;
+        child_sends_nothing(&server.url("locks"))
+    });
     all.push(on_s3.with_ignored_flag(need(Cloud::S3.program()).is_ignored()));
     all
 }
@@ -199,10 +203,8 @@ pub(crate) fn play_retrying(url: &str) -> Result<()> {
     Ok(())
 }
 
-fn child_sends_nothing() -> Outcome {
-    let server = BucketServer::start(Cloud::S3)?;
-    let url = server.url("locks");
-    let (fork, (proxy, url)) = (Fork::new()?, behind_proxy(&url)?);
+fn child_sends_nothing(url: &str) -> Outcome {
+    let (fork, (proxy, url)) = (Fork::new()?, behind_proxy(url)?);
     let mut parent = start_parent(&fork, LOOKING_ROLE, &url)?;
     assert_eq!(parent.line(LONG)?, "connected");
     let before = proxy.counts()?.to_server.arrived;

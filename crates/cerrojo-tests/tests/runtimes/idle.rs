@@ -13,7 +13,11 @@ pub(crate) fn tests() -> Vec<Trial> {
     let tests = [
         // Proves: time-limits
         on("a_release_ends_although_the_runtime_of_its_guard_is_idle", &["local"], release),
-        on("a_call_works_or_names_the_idle_runtime_that_opened_the_store", &["postgres"], calls),
+        on(
+            "a_call_works_or_names_the_idle_runtime_that_opened_the_store",
+            &["postgres", "kubernetes"],
+            calls,
+        ),
     ];
     tests.into_iter().flatten().collect()
 }
@@ -33,7 +37,8 @@ fn release(url: &str) -> Outcome {
 
 fn calls(url: &str) -> Outcome {
     let idle = one_thread();
-    let locks = idle.block_on(connect(&format!("{url}?call_limit_ms=1000")))?;
+    let separator = if url.contains('?') { '&' } else { '?' };
+    let locks = idle.block_on(connect(&format!("{url}{separator}call_limit_ms=1000")))?;
     let answers = runtime().block_on(async {
         let (acquired, shown) =
             tokio::join!(locks.try_acquire("job"), async { locks.holder(&"job".parse()?).await });

@@ -1,12 +1,15 @@
 //! A store that one test has for itself, and the runtimes and child processes that use it.
 
-use std::io;
+use std::{
+    io,
+    sync::{Arc, Mutex, Weak},
+};
 
 use cerrojo::{AnyLocker, OwnerId};
-use cerrojo_testbed::{Proxy, need};
+use cerrojo_testbed::{KubeCluster, Proxy, Shared, need};
 use cerrojo_tests::{
     Outcome, connected, runtime,
-    stores::{Running, STORES},
+    stores::{KubeStore, Running, STORES},
 };
 use libtest_mimic::Trial;
 use tokio::runtime::{Builder, Runtime};
@@ -19,6 +22,9 @@ const HOST: &str = "127.0.0.1:";
 /// One test for each of these stores. It gets the store's URL.
 pub(crate) fn on(name: &str, stores: &[&'static str], proof: fn(&str) -> Outcome) -> Vec<Trial> {
     let test = |store: &&'static str| {
+        if *store == "kubernetes" {
+            return on_kubernetes(name, proof);
+        }
         let row = STORES.into_iter().find(|(name, ..)| name == store);
         let is_ignored = row.is_some_and(|(_, program, _)| need(program).is_ignored());
         let start = row.map_or(local as fn() -> _, |(.., start)| start);
@@ -30,6 +36,21 @@ pub(crate) fn on(name: &str, stores: &[&'static str], proof: fn(&str) -> Outcome
         test.with_ignored_flag(is_ignored)
     };
     stores.iter().map(test).collect()
+}
+
+/// A cluster starts slowly, so each test gets a namespace in the same one. It runs while one of them is still to end.
+fn on_kubernetes(name: &str, proof: fn(&str) -> Outcome) -> Trial {
+    static CLUSTER: Mutex<Weak<Shared<KubeCluster>>> = Mutex::new(Weak::new());
+    let mut known = CLUSTER.lock().unwrap();
+    let shared = known.upgrade().unwrap_or_default();
+    *known = Arc::downgrade(&shared);
+    let test = Trial::test(format!("kubernetes::{name}"), move || {
+        let cluster = shared.get_or_start(KubeCluster::start)?;
+        let url = KubeStore::on(&cluster)?.url;
+        runtime().block_on(connect(&url))?;
+        proof(&url)
+    });
+    test.with_ignored_flag(KubeCluster::PROGRAMS.iter().any(|it| need(it).is_ignored()))
 }
 
 fn local() -> io::Result<Running> {
