@@ -18,6 +18,7 @@
 
 mod fences;
 mod jobs;
+mod queue;
 mod shares;
 #[path = "../cli/world.rs"]
 #[allow(dead_code, reason = "each test target uses a part")]
@@ -66,6 +67,9 @@ fn main() -> ExitCode {
             // The shares are tested here too, so that no server is started twice.
             shares::beside(&world, &old, &name);
             jobs::beside(&world, &old, &name);
+            if name == "bucket" {
+                queue::beside(&world, &old.program);
+            }
             Ok(())
         };
         let is_ignored = released.is_none() || !is_there;

@@ -166,7 +166,7 @@ impl Pair<'_> {
     }
 }
 
-fn start(world: &World, program: &str, arguments: &[&str]) -> Running {
+pub(crate) fn start(world: &World, program: &str, arguments: &[&str]) -> Running {
     let mut command = world.prepare(Command::new(program));
     command.args(arguments);
     Running::start(command)

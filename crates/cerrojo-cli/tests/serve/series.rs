@@ -16,7 +16,7 @@ use crate::support::{
 pub(crate) fn tests() -> Vec<Trial> {
     vec![
         test(two_servers_on_the_embedded_store_serve_one_owner),
-        test(a_hold_in_a_bucket_that_has_gone_on_elsewhere_releases_nothing),
+        test(two_servers_on_a_bucket_serve_one_owner),
         test(a_place_in_memory_outlasts_its_requests),
         test(a_wait_ends_with_a_grant_or_at_its_deadline),
         test(a_request_that_resumes_does_not_ask_the_store_anew),
@@ -499,19 +499,12 @@ fn two_servers_on_the_embedded_store_serve_one_owner() {
     serve_one_owner(&server, [&first, &second]);
 }
 
-/// A bucket has no queue.
-fn a_hold_in_a_bucket_that_has_gone_on_elsewhere_releases_nothing() {
+fn two_servers_on_a_bucket_serve_one_owner() {
     let folder = tempfile::tempdir().unwrap();
     let store = format!("file://{}", folder.path().display());
     assert!(cerrojo(&store, &["store", "init"]).output().unwrap().status.success());
     let ((server, first), (_other, second)) = (serve_on(&store), serve_on(&store));
-    let pair = Pair { log: &server.log_file(), clients: [&first, &second], keeps_order: true };
-    thread::scope(|scope| {
-        scope.spawn(|| a_late_release_leaves_a_renewed_lease_alone(pair));
-        scope.spawn(|| a_hold_that_has_gone_on_elsewhere_releases_nothing(pair));
-        scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "exclusive"));
-        scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "shared"));
-    });
+    serve_one_owner(&server, [&first, &second]);
 }
 
 fn a_place_in_memory_outlasts_its_requests() {

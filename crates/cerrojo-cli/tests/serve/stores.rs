@@ -2,7 +2,8 @@
 
 use std::{thread, time::Duration};
 
-use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
+use cerrojo_testbed::{EtcdServer, KubeCluster, PostgresServer, RedisServer, ZooKeeperServer};
+use cerrojo_tests::{is_long, stores::KubeStore};
 use libtest_mimic::Trial;
 use serde_json::json;
 
@@ -13,7 +14,7 @@ use crate::{
 };
 
 pub(crate) fn tests() -> Vec<Trial> {
-    vec![
+    let mut all = vec![
         needing(&["zkServer.sh"], zookeeper_serves_a_round),
         needing(&["postgres"], postgres_serves_a_round),
         needing(&["etcd"], etcd_serves_a_round),
@@ -21,7 +22,10 @@ pub(crate) fn tests() -> Vec<Trial> {
         needing(&["redis-server"], redlock_serves_a_round),
         needing(&["redis-server"], a_job_whose_lease_ends_before_its_record_may_ask_again),
         needing(&["redis-server"], redlock_breaks_an_unlisted_holder_only_by_its_id),
-    ]
+    ];
+    // A cluster starts slowly, and a bucket has the same queue.
+    all.extend(is_long().then(|| needing(KubeCluster::PROGRAMS, kubernetes_serves_a_round)));
+    all
 }
 
 /// A call limit that is long enough for a busy machine.
@@ -45,6 +49,11 @@ fn postgres_serves_a_round() {
 fn etcd_serves_a_round() {
     let etcd = EtcdServer::builder().fast().start().unwrap();
     round(&format!("etcd://{}/locks/?{PATIENT}", etcd.address()));
+}
+
+fn kubernetes_serves_a_round() {
+    let cluster = KubeCluster::start().unwrap();
+    round(&format!("{}&{PATIENT}", KubeStore::on(&cluster).unwrap().url));
 }
 
 fn redis_serves_a_round() {
