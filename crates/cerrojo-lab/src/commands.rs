@@ -47,7 +47,7 @@ enum Command {
     All(All),
     Torture(Torture),
     Check(Check),
-    /// Explore every state of three small models: Redlock, a lease with a fence, and a lock in a bucket
+    /// Explore every state of five small models: Redlock, a lease with a fence, and three of a lock in one record
     Models,
     #[command(hide = true)]
     Worker,

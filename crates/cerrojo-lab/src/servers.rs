@@ -4,6 +4,7 @@ mod bucket;
 mod control;
 mod etcd;
 mod kind;
+mod kubernetes;
 mod local;
 mod nginx;
 mod postgres;
@@ -18,6 +19,7 @@ pub use control::{Ability, Servers, Way};
 use etcd::Etcd;
 pub(crate) use kind::find_command;
 pub use kind::{Kind, missing, missing_programs};
+use kubernetes::Kubernetes;
 use local::Local;
 pub(crate) use nginx::BehindNginx;
 use postgres::Postgres;
@@ -54,6 +56,7 @@ fn launch(kind: Kind, ttl_max: Duration, grace: Duration) -> io::Result<Box<dyn 
         Kind::Postgres => Box::new(Postgres::start()?),
         Kind::Etcd => Box::new(Etcd::start()?),
         Kind::ZooKeeper => Box::new(ZooKeeper::start(ttl_max)?),
+        Kind::Kubernetes => Box::new(Kubernetes::start()?),
         Kind::Redis => Box::new(Redis::single()?),
         Kind::Redlock => Box::new(redis::start_redlock(ttl_max, grace)?),
     })

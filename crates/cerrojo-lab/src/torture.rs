@@ -13,6 +13,7 @@ mod busy;
 mod client_faults;
 mod crew;
 mod jobs;
+mod last_restore;
 mod links;
 mod messages;
 mod notes;

@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-use cerrojo_testbed::need;
+use cerrojo_testbed::{KubeCluster, need};
 use libtest_mimic::{Arguments, Failed, Trial};
 use tempfile::tempdir;
 
@@ -38,6 +38,11 @@ fn scenarios() -> Vec<Trial> {
         plays("a_paused_holder_loses_an_update_unless_it_is_fenced", &[], "pause --lock local"),
         // Proves: rising-tokens
         plays("a_late_write_is_refused_only_by_a_fence", POSTGRES, "late-write --lock postgres"),
+        plays(
+            "a_late_write_is_refused_by_the_token_of_a_lease_in_kubernetes",
+            KubeCluster::PROGRAMS,
+            "late-write --lock kubernetes",
+        ),
         plays("a_clock_gives_two_holders_only_by_a_jump_ahead", REDIS, "clock-jump --lock redlock"),
         // Proves: loss-on-time
         plays("a_stale_grant_is_refused_by_us_and_not_by_node_redlock", NODE, "reply-after-pause"),
@@ -86,6 +91,7 @@ fn scenarios() -> Vec<Trial> {
 fn all_cases() -> impl Iterator<Item = Trial> {
     let locks = [
         ("zookeeper", ZOOKEEPER),
+        ("kubernetes", KubeCluster::PROGRAMS),
         ("etcd", ETCD),
         ("postgres", POOLER),
         ("redlock", REDIS),
@@ -162,7 +168,7 @@ impl Lab {
 }
 
 fn lists() -> Outcome {
-    let all = "--lock local, postgres, etcd, zookeeper, redis, redlock\n";
+    let all = "--lock local, postgres, etcd, zookeeper, kubernetes, redis, redlock\n";
     lab("list").ends(0, &["pause\n", all, "--variant ahead, back", "pooled-advisory-lock\n"])?;
     lab("list --cases").ends(0, &["\nfailover --lock postgres --fence\n"]).map(drop)
 }
@@ -196,7 +202,10 @@ fn wrong_selections() -> Outcome {
         ("run paws", "pause"),
         ("run pause --lock memory", "zookeeper"),
         ("run failover --lock etcd", "does not apply to etcd: use --lock redis or postgres"),
-        ("run pause --lock redis --fence", "use --lock local, postgres, etcd or zookeeper"),
+        (
+            "run pause --lock redis --fence",
+            "use --lock local, postgres, etcd, zookeeper or kubernetes",
+        ),
         ("all --lock redlock --fence", "redlock gives no fencing token"),
         ("run reply-after-pause --fence", "only with --no-fence"),
         ("run leader-loss --no-fence", "only with --fence"),
@@ -213,7 +222,7 @@ fn wrong_selections() -> Outcome {
 fn wrong_files() -> Outcome {
     let (folder, one) = (tempdir()?, "run late-write --lock local --fence");
     let fails = |arguments: &str, words| lab(arguments).within(folder.path()).ends(2, &[words]);
-    fails("run pause --svg a.svg", "--svg takes a single case, but 20 are selected")?;
+    fails("run pause --svg a.svg", "--svg takes a single case, but 24 are selected")?;
     fails("all --history a.jsonl", "run pause --lock local --variant sigstop --no-fence")?;
     fails(&format!("{one} --html no/such.html"), "cannot write no/such.html")?;
     fails(&format!("{one} --html a --history a"), "a file of their own")?;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use cerrojo_lab::{history::History, servers::Kind};
-use cerrojo_testbed::{Cloud, Process, RedisServer, need};
+use cerrojo_testbed::{Cloud, KubeCluster, Process, RedisServer, need};
 use libtest_mimic::{Arguments, Trial};
 
 const NOT_DECIDED: i32 = 3;
@@ -38,8 +38,15 @@ fn main() -> ExitCode {
 /// Each of these runs draws a new seed, and prints it.
 fn long_form() -> Vec<Trial> {
     // The slowest first.
-    let kinds =
-        [Kind::ZooKeeper, Kind::Etcd, Kind::Postgres, Kind::Redlock, Kind::Redis, Kind::Local];
+    let kinds = [
+        Kind::Kubernetes,
+        Kind::ZooKeeper,
+        Kind::Etcd,
+        Kind::Postgres,
+        Kind::Redlock,
+        Kind::Redis,
+        Kind::Local,
+    ];
     assert_eq!(kinds.len(), Kind::ALL.len());
     let stores = kinds.map(|kind| (kind.to_string(), kind)).into_iter();
     let on = |(store, kind): (String, Kind)| {
@@ -66,7 +73,8 @@ fn long_form() -> Vec<Trial> {
 
 fn test(name: &str, kind: Kind, test: impl FnOnce() + Send + 'static) -> Trial {
     let programs = kind.programs().iter().map(|(program, _)| *program).chain(["cc"]);
-    let is_ignored = programs.map(need).any(|need| need.is_ignored());
+    let of_cluster = KubeCluster::PROGRAMS.iter().copied().filter(|_| kind == Kind::Kubernetes);
+    let is_ignored = programs.chain(of_cluster).map(need).any(|need| need.is_ignored());
     let run = || {
         test();
         Ok(())

@@ -97,11 +97,13 @@ const PARTS: &[Part] = &[
     part("torture-nginx", Work::Torture(&["nginx"], "10")),
     // A verdict needs 20 faults of each kind, and ZooKeeper's servers start slowly.
     part("torture-zookeeper", Work::Torture(&["zookeeper"], "14")),
+    part("torture-kubernetes", Work::Torture(&["kubernetes"], "10")),
     part("once-postgres", Work::Once(&["postgres"], "10")),
     part("once-minio", Work::Once(&["minio"], "12")),
     part("once-etcd", Work::Once(&["etcd", "bucket"], "10")),
     part("once-zookeeper", Work::Once(&["zookeeper", "local"], "10")),
     part("once-nginx", Work::Once(&["nginx", "redlock"], "10")),
+    part("once-kubernetes", Work::Once(&["kubernetes"], "12")),
     part("versions-redis", Work::Versions("redis")),
     part("versions-valkey", Work::Versions("valkey")),
     part("versions-postgres", Work::Versions("postgres")),
@@ -317,7 +319,7 @@ mod tests {
         };
         assert_eq!(names(&[]).unwrap().len(), PARTS.len());
         assert_eq!(names(&["lab", "faults-redis"]).unwrap(), ["faults-redis", "lab"]);
-        assert_eq!(names(&["torture"]).unwrap().len(), 8);
+        assert_eq!(names(&["torture"]).unwrap().len(), 9);
         assert!(names(&["redis"]).unwrap_err().contains("versions-redis"));
     }
 

@@ -29,8 +29,8 @@ const VIOLATIONS_SHOWN: usize = 20;
 /// Force random faults on programs and scripts that use locks, and judge the run
 #[derive(clap::Args)]
 pub(super) struct Torture {
-    /// local, postgres, etcd, zookeeper, redis, redlock, bucket, minio, seaweedfs or nginx: the lab starts the servers. Or the URL
-    /// of your own store: then only the clients and their connections get faults
+    /// local, postgres, etcd, zookeeper, kubernetes, redis, redlock, bucket, minio, seaweedfs or nginx: the lab starts the servers.
+    /// Or the URL of your own store: then only the clients and their connections get faults
     #[arg(long, value_name = "URL|KIND", env = "CERROJO_LAB_STORE", hide_env_values = true)]
     store: String,
     /// How long to run, up to 120. It goes on until every kind of fault has come once

@@ -29,8 +29,12 @@ pub enum Ability {
     Clock,
     /// [`Servers::isolate`].
     Isolate,
+    /// [`Servers::disown`].
+    Disown,
     /// [`Servers::back_up`] and [`Servers::restore`].
     Restore,
+    /// The same, but after a restore clients refuse the store until [`Servers::replace`].
+    Replace,
 }
 
 /// The running servers of one store. They are killed when this is dropped. A server is named by its place in
@@ -47,6 +51,11 @@ pub trait Servers: Debug + Send + Sync {
     /// The store's URL for a client that reaches the servers by these ports, such as those of proxies.
     fn url(&self, ports: &[u16]) -> String;
 
+    /// As [`url`](Servers::url), by way of the gateway that can [`disown`](Servers::disown) writes. `None` if there is none.
+    fn url_by_gateway(&self, _ports: &[u16]) -> Option<String> {
+        None
+    }
+
     /// Whether the store can have this fault.
     fn can(&self, ability: Ability) -> bool;
 
@@ -62,6 +71,11 @@ pub trait Servers: Debug + Send + Sync {
     /// reason.
     fn has_stalled(&self) -> bool {
         false
+    }
+
+    /// What the servers have counted that no history shows, for people.
+    fn tally(&self) -> Option<String> {
+        None
     }
 
     /// The server that leads; `None` for a store without a leader. It waits until one does.
@@ -86,7 +100,12 @@ pub trait Servers: Debug + Send + Sync {
     /// Holds back traffic between a server and its peers. Clients still reach it.
     fn isolate(&self, server: usize, way: Way) -> io::Result<()>;
 
-    /// Ends every isolation. It also succeeds for a store that can have none.
+    /// Lets the gateway answer each write with an error, after it has passed it on.
+    fn disown(&self) -> io::Result<()> {
+        Err(unable(Ability::Disown))
+    }
+
+    /// Ends every isolation, and the gateway's errors. It also succeeds for a store that can have neither.
     fn rejoin(&self) -> io::Result<()>;
 
     /// Copies the store's data while it runs, with no fault in force. The copy replaces the one before, and serves any
@@ -97,6 +116,11 @@ pub trait Servers: Debug + Send + Sync {
     ///
     /// The caller keeps clients away meanwhile. `ttl_max` is the longest TTL in use.
     fn restore(&self, ttl_max: Duration) -> io::Result<()>;
+
+    /// Takes the operator's step after which a restored store has a new id. No client may run.
+    fn replace(&self) -> io::Result<()> {
+        Err(unable(Ability::Replace))
+    }
 
     /// Writes each server's log to a file in `folder`.
     fn keep_logs(&self, folder: &Path) -> io::Result<()>;

@@ -44,7 +44,7 @@ impl Servers for Etcd {
 
     fn can(&self, ability: Ability) -> bool {
         // Go reads the clock without the C library, so the shim does not reach it.
-        ability != Ability::Clock
+        matches!(ability, Ability::Isolate | Ability::Restore)
     }
 
     fn await_ready(&self) -> io::Result<()> {

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use cerrojo_testbed::{Need, need};
+use cerrojo_testbed::{KubeCluster, Need, need};
 
 /// A kind of store. `memory` is left out, since processes cannot share it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, clap::ValueEnum)]
@@ -20,6 +20,8 @@ pub enum Kind {
     Etcd,
     /// Three ZooKeeper servers.
     ZooKeeper,
+    /// One API server of Kubernetes, on one etcd.
+    Kubernetes,
     /// One Redis server.
     Redis,
     /// Five Redis servers.
@@ -28,8 +30,15 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, the fenced ones first.
-    pub const ALL: [Self; 6] =
-        [Self::Local, Self::Postgres, Self::Etcd, Self::ZooKeeper, Self::Redis, Self::Redlock];
+    pub const ALL: [Self; 7] = [
+        Self::Local,
+        Self::Postgres,
+        Self::Etcd,
+        Self::ZooKeeper,
+        Self::Kubernetes,
+        Self::Redis,
+        Self::Redlock,
+    ];
 
     /// Whether its grants carry tokens.
     #[must_use]
@@ -45,13 +54,13 @@ impl Kind {
         }
     }
 
-    /// The programs that it needs, each with its Debian package.
+    /// The programs from Debian that it needs, each with its package.
     #[must_use]
     pub fn programs(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Local => &[],
             Self::Postgres => &[("postgres", "postgresql"), ("cc", "gcc")],
-            Self::Etcd => &[("etcd", "etcd-server"), ("etcdctl", "etcd-client")],
+            Self::Etcd | Self::Kubernetes => &[("etcd", "etcd-server"), ("etcdctl", "etcd-client")],
             Self::ZooKeeper => &[("zkServer.sh", "zookeeper"), ("cc", "gcc")],
             Self::Redis | Self::Redlock => &[("redis-server", "redis-server"), ("cc", "gcc")],
         }
@@ -65,6 +74,7 @@ impl fmt::Display for Kind {
             Self::Postgres => "postgres",
             Self::Etcd => "etcd",
             Self::ZooKeeper => "zookeeper",
+            Self::Kubernetes => "kubernetes",
             Self::Redis => "redis",
             Self::Redlock => "redlock",
         })
@@ -74,7 +84,10 @@ impl fmt::Display for Kind {
 /// What to install before this kind of store can start; `None` if all is there.
 #[must_use]
 pub fn missing(kind: Kind) -> Option<String> {
+    let lacks_cluster = || KubeCluster::PROGRAMS.iter().any(|it| need(it) != Need::There);
+    let advice = "kube-apiserver is not installed: `cargo xtask test` installs it into the clone, by `micromamba`";
     missing_programs(kind.programs())
+        .or_else(|| (kind == Kind::Kubernetes && lacks_cluster()).then(|| advice.to_owned()))
 }
 
 /// As [`missing`], for any programs, each with its Debian package.

@@ -46,7 +46,7 @@ impl Servers for Postgres {
     }
 
     fn can(&self, ability: Ability) -> bool {
-        ability != Ability::Isolate
+        matches!(ability, Ability::Clock | Ability::Restore)
     }
 
     fn await_ready(&self) -> io::Result<()> {

@@ -56,7 +56,7 @@ impl Servers for Redis {
     }
 
     fn can(&self, ability: Ability) -> bool {
-        ability != Ability::Isolate
+        matches!(ability, Ability::Clock | Ability::Restore)
     }
 
     fn await_ready(&self) -> io::Result<()> {

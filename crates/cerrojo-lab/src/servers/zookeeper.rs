@@ -68,8 +68,8 @@ impl Servers for ZooKeeper {
         format!("zookeeper://{}", hosts(ports))
     }
 
-    fn can(&self, _: Ability) -> bool {
-        true
+    fn can(&self, ability: Ability) -> bool {
+        matches!(ability, Ability::Clock | Ability::Isolate | Ability::Restore)
     }
 
     fn await_ready(&self) -> io::Result<()> {

@@ -17,6 +17,7 @@ use cerrojo_testbed::temporary_folder;
 use super::{
     client_faults,
     crew::{self, Crew, Terms, Worker},
+    last_restore,
     messages::{Cycle, UNGUARDED, Workload},
     part::{Failure, Judged, Plan},
     schedule::{self, ClientFault, Drawn, FaultKind, ServerFault},
@@ -28,6 +29,7 @@ use crate::{
     history::{Call, History, Op, Transcript},
     interrupt,
     judge::{LIMIT, Rule, judge},
+    servers::{Ability, Servers},
     stage::{PATIENCE, Stage},
 };
 
@@ -83,6 +85,7 @@ pub(super) fn run(plan: &Plan, on_end: impl FnOnce()) -> io::Result<Busy> {
         io::Result::Ok(ended)
     })?;
     on_end();
+    site.tell_tally(&stage)?;
     stage.step("all workers have ended; judging")?;
     let mut busy = Busy::new(stage.transcript()?, faults, failure);
     busy.sharing = plan.has_shares.then(|| Sharing::of(&busy.judged.run.history));
@@ -166,12 +169,22 @@ impl<'a> Lanes<'a> {
                 .for_each(|lane| lane.join().unwrap_or_else(|panic| resume_unwind(panic)));
         });
         if self.failure.get().is_none() {
-            let recovered = self.all_recover();
+            let recovered = self.all_recover("the last fault");
             if recovered.is_err() {
                 // No worker is to blame if the user's own server has gone.
                 self.note(self.site.answers(), Failure::Lab);
             }
             self.note(recovered, Failure::Client);
+        }
+        if let Some(servers) = self.site.servers().filter(|it| it.can(Ability::Replace)) {
+            // It comes only once, so it is not counted.
+            let restore = FaultKind::Server(ServerFault::Restore);
+            self.counts.lock().unwrap_or_else(PoisonError::into_inner).remove(&restore);
+            if self.failure.get().is_none()
+                && let Err(failure) = self.restore_at_last(servers)
+            {
+                self.failure.get_or_init(|| failure);
+            }
         }
         (
             self.counts.into_inner().unwrap_or_else(PoisonError::into_inner),
@@ -221,14 +234,22 @@ impl<'a> Lanes<'a> {
         Ok(())
     }
 
-    /// After the last fault, each worker must get each lock again.
-    fn all_recover(&self) -> io::Result<()> {
-        self.stage.step("no more faults; each worker must get each lock again")?;
+    fn restore_at_last(&self, servers: &dyn Servers) -> Result<(), Failure> {
+        let all_get_locks =
+            |after| self.all_recover(after).map_err(|error| Failure::Client(error.to_string()));
+        servers.back_up().map_err(|error| Failure::Lab(error.to_string()))?;
+        all_get_locks("the backup")?;
+        last_restore::force(self.stage, servers, self.crew)?;
+        all_get_locks("the restore")
+    }
+
+    fn all_recover(&self, after: &str) -> io::Result<()> {
+        self.stage.step(format!("after {after}, each worker must get each lock again"))?;
         for (mut worker, lock) in self.each_worker_and_lock() {
             if !worker.lead_to(Cycle::Write, lock, PATIENCE)? {
                 let name = worker.child.name();
                 return Err(io::Error::other(format!(
-                    "{name} got no lock for {PATIENCE:?} after the last fault"
+                    "{name} got no lock for {PATIENCE:?} after {after}"
                 )));
             }
             worker.go()?;

@@ -27,6 +27,9 @@ pub(super) const EMBEDDED_AHEAD_NS_MAX: i64 = 1_000_000_000;
 /// S3 refuses a signature whose time is 15 minutes off.
 const SIGNING_NS_MAX: i64 = 600_000_000_000;
 
+/// The worker that uses the gateway. It is a patient one, since it needs time to find out what became of a write.
+const BY_GATEWAY: usize = 3;
+
 /// All workers. A fault locks the workers that it hits.
 pub(super) struct Crew {
     pub(super) workers: Vec<Mutex<Worker>>,
@@ -78,9 +81,11 @@ impl Worker {
         let links = Arc::new(Links::new(&ports, iter::repeat(Duration::ZERO))?);
         let mut ports = links.ports();
         let storage_port = ports.pop().unwrap_or_default();
+        let url = terms.site.url_by_gateway(&ports).filter(|_| number == BY_GATEWAY);
+        let url = url.unwrap_or_else(|| terms.site.url(&ports, number.is_multiple_of(2)));
         let setup = Setup {
             client: name(number, 1),
-            url: terms.site.url(&ports, number.is_multiple_of(2)),
+            url,
             history: stage.history().path().to_owned(),
             offers: terms.offers.to_owned(),
             storage_port,

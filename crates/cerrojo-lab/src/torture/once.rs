@@ -89,6 +89,7 @@ pub(crate) fn run(plan: &Plan) -> io::Result<Scheduled> {
         ledger: Mutex::default(),
     };
     let faults = lanes.run()?;
+    site.tell_tally(&stage)?;
     stage.step("all jobs have ended; judging")?;
     interrupt::await_that("the last audit", PATIENCE, || Ok(lanes.audit()?.then_some(())))?;
     let starts = fs::read_to_string(setting.starts()).unwrap_or_default();

@@ -31,6 +31,7 @@ pub(crate) enum ServerFault {
     Kill,
     Restart,
     Isolate,
+    Disown,
     Clock,
     Restore,
 }
@@ -54,10 +55,18 @@ impl ClientFault {
 }
 
 impl ServerFault {
-    pub(super) const ALL: [Self; 6] =
-        [Self::Stop, Self::Kill, Self::Restart, Self::Isolate, Self::Clock, Self::Restore];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Stop,
+        Self::Kill,
+        Self::Restart,
+        Self::Isolate,
+        Self::Disown,
+        Self::Clock,
+        Self::Restore,
+    ];
     /// The faults by which the store loses nothing.
-    pub(super) const OUTAGES: [Self; 4] = [Self::Stop, Self::Kill, Self::Restart, Self::Isolate];
+    pub(super) const OUTAGES: [Self; 5] =
+        [Self::Stop, Self::Kill, Self::Restart, Self::Isolate, Self::Disown];
 }
 
 impl fmt::Display for FaultKind {
@@ -75,6 +84,7 @@ impl fmt::Display for FaultKind {
             Self::Server(ServerFault::Kill) => "server killed",
             Self::Server(ServerFault::Restart) => "server restarted",
             Self::Server(ServerFault::Isolate) => "server cut off",
+            Self::Server(ServerFault::Disown) => "504 after each write",
             Self::Server(ServerFault::Clock) => "server's clock moved",
             Self::Server(ServerFault::Restore) => "store restored",
         })

@@ -30,7 +30,9 @@ pub(super) fn force(stage: &Stage, site: &Site, fault: &Fault) -> io::Result<()>
     servers.await_in_use()?;
     let (kind, names) = (FaultKind::Server(fault.kind), servers.names());
     let leader = if fault.form(2) == 0 { servers.leader()? } else { None };
-    let server = leader.unwrap_or(fault.target(names.len()));
+    // A gateway stands in front of the first server.
+    let targets = if fault.kind == ServerFault::Disown { 1 } else { names.len() };
+    let server = leader.unwrap_or(fault.target(targets));
     let name = names.get(server).cloned().unwrap_or_default();
     stage.step(format!("{kind}: {name}{}", leader.map_or("", |_| ", the leader")))?;
     if fault.kind == ServerFault::Clock {
@@ -47,6 +49,7 @@ pub(super) fn force(stage: &Stage, site: &Site, fault: &Fault) -> io::Result<()>
         ServerFault::Isolate => {
             during(fault, servers.isolate(server, way(fault)), || servers.rejoin())
         }
+        ServerFault::Disown => during(fault, servers.disown(), || servers.rejoin()),
         _ => servers.restart(server),
     }?;
     servers.await_ready()?;

@@ -201,6 +201,15 @@ impl Site {
         url
     }
 
+    /// The URL by way of the gateway that disowns writes, if there is one.
+    pub(super) fn url_by_gateway(&self, ports: &[u16]) -> Option<String> {
+        self.servers()?.url_by_gateway(ports)
+    }
+
+    pub(super) fn tell_tally(&self, stage: &Stage) -> io::Result<()> {
+        self.servers().and_then(Servers::tally).map_or(Ok(()), |tally| stage.step(tally))
+    }
+
     fn plain_url(&self) -> String {
         match &self.place {
             Place::Own(servers) => servers.url(&servers.ports()),
@@ -221,6 +230,7 @@ impl Site {
             FaultKind::Client(_) => true,
             FaultKind::Server(ServerFault::Clock) => can(Ability::Clock),
             FaultKind::Server(ServerFault::Isolate) => can(Ability::Isolate),
+            FaultKind::Server(ServerFault::Disown) => can(Ability::Disown),
             FaultKind::Server(ServerFault::Restore) => can(Ability::Restore),
             FaultKind::Server(_) => self.servers().is_some() && !self.is_embedded(),
         }
@@ -293,6 +303,8 @@ fn bounds_of(url: &str) -> Bounds {
         validity_percent: 99,
         sends_copies: false,
     };
+    // A newcomer allows 10 s for the store's clock, which it reads in whole seconds.
+    let of_records = Bounds { call_limit_ms: 5000, late_end_ms: 12_000, ..usual };
     let is = |schemes: &[&str]| schemes.iter().any(|scheme| url.starts_with(scheme));
     if is(&["local:"]) {
         Bounds { call_limit_ms: 5000, silent_waiter_ms: 2500, ..usual }
@@ -305,14 +317,12 @@ fn bounds_of(url: &str) -> Bounds {
     } else if is(&["zookeeper"]) {
         let sessions = Bounds { recovery_ms: 3000, silent_waiter_ms: 8000, ..usual };
         Bounds { late_end_ms: 2000, validity_percent: 66, ..sessions }
+    } else if is(&["kubernetes"]) {
+        // A dead waiter rests for 5 s, and then has 2 s to answer a call.
+        Bounds { silent_waiter_ms: 7000, ..of_records }
     } else if is(&["s3:", "gs:", "az:", "file:"]) {
-        Bounds {
-            call_limit_ms: 5000,
-            hand_off_ms: 7000,
-            late_end_ms: 12_000,
-            silent_waiter_ms: 0,
-            ..usual
-        }
+        // A dead waiter rests for 17.5 s, and then has 7 s to answer a call.
+        Bounds { hand_off_ms: 7000, silent_waiter_ms: 25_000, ..of_records }
     } else {
         // A lock server may have any of these stores.
         Bounds {
@@ -320,7 +330,7 @@ fn bounds_of(url: &str) -> Bounds {
             recovery_ms: 3000,
             hand_off_ms: 7000,
             late_end_ms: 12_000,
-            silent_waiter_ms: 8000,
+            silent_waiter_ms: 25_000,
             validity_percent: 66,
             sends_copies: true,
             ..usual

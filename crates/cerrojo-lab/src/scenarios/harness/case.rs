@@ -131,6 +131,7 @@ impl ValueEnum for Lock {
             Self::Ours(Kind::Postgres),
             Self::Ours(Kind::Etcd),
             Self::Ours(Kind::ZooKeeper),
+            Self::Ours(Kind::Kubernetes),
             Self::Ours(Kind::Redis),
             Self::Ours(Kind::Redlock),
             Self::NodeRedlock,

@@ -121,9 +121,11 @@ impl World<'_> {
         let far = far.map(|by| {
             self.stage.fault(format!("servers up to {by:?} away"), &[client]).delaying(by)
         });
+        // The second user of each job takes the gateway.
+        let url = self.site.url_by_gateway(&links.ports()).filter(|_| client.ends_with('b'));
         let setup = Setup {
             client: client.to_owned(),
-            url: self.site.url(&links.ports(), false),
+            url: url.unwrap_or_else(|| self.site.url(&links.ports(), false)),
             history: self.stage.history().path().to_owned(),
             is_multi_thread: user.is_multi_thread,
         };

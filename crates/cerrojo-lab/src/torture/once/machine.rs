@@ -160,7 +160,10 @@ impl<'a> Machine<'a> {
         command.args(["--json", "run", &site.lock_name(job.name), &ttl]).args(job.options(now_ms));
         command.args(["--", "sh", "-c", SCRIPT]).arg(self.setting.starts());
         command.args([job.name, length_secs, &code.to_string()]).stderr(said.reopen()?);
-        command.envs(site.variables()).env("CERROJO_STORE", site.url(&self.links.ports(), false));
+        let ports = self.links.ports();
+        let url = site.url_by_gateway(&ports).filter(|_| self.number == 0);
+        let url = url.unwrap_or_else(|| site.url(&ports, false));
+        command.envs(site.variables()).env("CERROJO_STORE", url);
         let (process, hung_at) =
             (Process::spawn(self.clock.apply(&mut command))?, Deadline::after(HUNG_AFTER));
         Ok(Program { job, process, said, times_ms: (now_ms, now_ms), hung_at, is_killed: false })
