@@ -2,7 +2,7 @@
 
 use cerrojo::{
     ErrorKind, Identity, Locker, Once, Share,
-    spi::{Acquired, Backend, Inspect, Lease},
+    spi::{Acquired, Backend, Inspect, Lease, Request},
 };
 use cerrojo_tests::{LONG, Outcome, check_error, eventually, kind, ttl, until};
 use libtest_mimic::Trial;
@@ -17,6 +17,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         kubectl_shows_the_holder_and_no_owner_id,
         tokens_rise_across_deletions,
         a_waiter_enters_when_the_lease_is_deleted,
+        a_holder_renews_while_its_namespace_is_deleted_and_then_learns_of_the_loss,
         what_others_add_to_a_lease_stays,
         a_lease_without_its_record_is_never_taken_for_free,
         a_copy_is_another_store_with_tokens_of_its_own,
@@ -102,6 +103,34 @@ async fn a_waiter_enters_when_the_lease_is_deleted(site: Site) -> Outcome {
     let (next, ()) = cerrojo_tests::soon("it enters", both).await??;
     assert!(next.grant().number > first.grant().number);
     assert_eq!(kind(first.renew().await), Some(ErrorKind::Lost));
+    Ok(())
+}
+
+/// The cluster has no controller that would empty and finalize the namespace, so the test does.
+// Proves: loss-on-time
+async fn a_holder_renews_while_its_namespace_is_deleted_and_then_learns_of_the_loss(
+    site: Site,
+) -> Outcome {
+    let (client, path) = (site.direct().await?, format!("/api/v1/namespaces/{}", site.namespace));
+    let mut lease = granted(&client, &request()).await?;
+    let mut namespace = site.servers().request("DELETE", &path, &Value::Null)?.1;
+    let is_refused_for = async |reason: &str| {
+        let made = site.ask("POST", "?dryRun=All", &json!({"metadata": {"name": "new"}}));
+        Ok(made.is_err_and(|error| format!("{error:?}").contains(reason)))
+    };
+    until("the server knows", async || is_refused_for("being terminated").await).await?;
+    let new = Request::new("new".parse()?, ttl(9_000));
+    check_error(
+        &client.acquire(&new).await.unwrap_err(),
+        &[ErrorKind::Invalid],
+        &["being terminated"],
+    )?;
+    lease.renew().await?;
+    site.delete_lease()?;
+    namespace["spec"] = json!({"finalizers": []});
+    site.servers().request("PUT", &format!("{path}/finalize"), &namespace)?;
+    until("it is gone", async || is_refused_for("not found").await).await?;
+    assert_eq!(kind(lease.renew().await), Some(ErrorKind::Lost));
     Ok(())
 }
 

@@ -100,7 +100,7 @@ async fn idle_waiters_have_one_watch_and_send_nothing_else(site: Site) -> Outcom
     eventually("a whole TTL has passed", || Ok(guards[0].renewals() >= renewals + 4)).await?;
     assert_eq!((methods.matches("WATCH").count(), site.methods()), (1, String::new()), "{methods}");
     drop(guards);
-    try_join_all(waiters).await?.into_iter().try_for_each(|guard| Ok(drop(guard?)))
+    try_join_all(waiters).await?.into_iter().try_for_each(|guard| Ok(guard.map(drop)?))
 }
 
 // Proves: unknown-outcome
@@ -253,6 +253,7 @@ async fn a_wrong_url_or_namespace_is_explained(site: Site) -> Outcome {
     let in_namespace = |name: &str| site.url.replace("://", &format!("://{name}"));
     for (url, said) in [
         (in_namespace("absent"), "namespaces \"absent\" not found"),
+        ("kubernetes:".to_owned(), "must be kubernetes://"),
         (in_namespace("Prod"), "kubernetes://NAMESPACE"),
         (in_namespace("cluster.example:6443"), "kubernetes://NAMESPACE"),
         (in_namespace("/prod"), "kubernetes://NAMESPACE"),

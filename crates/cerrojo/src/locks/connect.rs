@@ -265,6 +265,9 @@ fn without_roles(url: &str, grant_to: &[&str]) -> Result<()> {
     }
     match grant_to {
         [] => Ok(()),
+        _ if scheme == "kubernetes" => Err(invalid(
+            "Cerrojo grants no rights in Kubernetes: apply deploy/kubernetes/role.yaml".to_owned(),
+        )),
         _ => Err(invalid(format!("`{scheme}:` has no roles to grant anything to"))),
     }
 }

@@ -216,7 +216,8 @@ fn the_role_is_the_printed_one(servers: &Servers) {
         let words = command.trim_end_matches([';', ' ', '\n']).split(' ');
         cluster.kubectl(&Vec::from_iter(words)).unwrap();
     }
-    let printed = cluster.kubectl(&["-n", &bare, "get", "role", "cerrojo", "-ojson"]).unwrap();
+    let printed =
+        cluster.kubectl(&["-n", &bare, "get", "role", "cerrojo-leases", "-ojson"]).unwrap();
     let printed: Value = serde_json::from_str(&printed).unwrap();
     assert_eq!(apply(&site, ROLE).unwrap()["items"][1]["rules"], printed["rules"]);
 }

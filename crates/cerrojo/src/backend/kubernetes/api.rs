@@ -201,10 +201,11 @@ impl Api {
         let (user, namespace) = (Shown(user).to_string(), &self.namespace);
         let slug: String =
             user.rsplit(':').next()?.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        // The user may have a Role `cerrojo` already, with too few verbs.
         Some(format!(
             "{user} lacks the right to `{verb}` Leases in the namespace {namespace}. This Role gives all that Cerrojo needs: \
-             kubectl -n {namespace} create role cerrojo --resource=leases.coordination.k8s.io --verb=get,list,watch,create,update,delete; \
-             kubectl -n {namespace} create rolebinding cerrojo-{slug} --role=cerrojo --user={}",
+             kubectl -n {namespace} create role cerrojo-leases --resource=leases.coordination.k8s.io --verb=get,list,watch,create,update,delete; \
+             kubectl -n {namespace} create rolebinding cerrojo-{slug} --role=cerrojo-leases --user={}",
             shell_word(&user)
         ))
     }

@@ -97,15 +97,12 @@ impl Builder {
     }
 
     fn parts(self) -> Parsed<(Leases, Settings)> {
-        let Url { scheme, login, hosts, path, mut options } = Url::parse(&self.url)?;
-        if scheme != "kubernetes"
-            || login.is_some()
-            || !path.is_empty()
-            || !hosts.is_empty() && !object::is_label(hosts)
-        {
-            return Err("the URL must be kubernetes:// or kubernetes://NAMESPACE, with a-z, 0-9 and - in the namespace; \
-                        the cluster is that of the kubeconfig or the pod"
-                .to_owned());
+        let wrong = "the URL must be kubernetes:// or kubernetes://NAMESPACE, with a-z, 0-9 and - in the namespace; \
+                     the cluster is that of the kubeconfig or the pod";
+        let url = Some(&self.url).filter(|url| url.starts_with("kubernetes://")).ok_or(wrong)?;
+        let Url { login, hosts, path, mut options, .. } = Url::parse(url)?;
+        if login.is_some() || !path.is_empty() || !hosts.is_empty() && !object::is_label(hosts) {
+            return Err(wrong.to_owned());
         }
         let mut settings = Settings {
             poll: Some(POLL),
