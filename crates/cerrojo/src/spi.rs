@@ -2,6 +2,7 @@
 //!
 //! A backend makes single calls to its store. It does not renew of its own accord, compute validity or decide loss: the keeper does,
 //! once for all backends. The example `toy_store` is a whole backend, and `docs/writing-a-store.md` says how to start from it.
+//! For a store that can compare and swap one record, [`cas`](crate::cas) is the shorter way.
 //!
 //! # The contract
 //!
@@ -59,7 +60,7 @@
 //! | Provided methods | Stable. More may come, each with a default. A backend that wraps another one should forward all of them. |
 //! | [`Acquired`], [`Wait`], [`BoundTo`], [`Break`], [`Admission`] | Stable. No variant is added. |
 //! | [`Request`], [`Presence`], [`Refusal`], [`JobChange`], [`JobChanged`], [`HolderInfo`](crate::HolderInfo), [`WaiterInfo`](crate::WaiterInfo), [`ErrorKind`] | May get more methods, fields or variants. |
-//! | [`poll_until_granted`], [`not_held`], [`Load`], [`blocking_waiter`], [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
+//! | [`poll_until_granted`], [`not_held`], [`Load`], [`blocking_waiter`], [`cas`](crate::cas), [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
 //! | [`Poll`], [`JobRecord`], [`JobWrite`], [`RunStart`], [`RunHolder`], [`FencedGrant`](crate::FencedGrant), [`Identity`](crate::Identity) | Stable. No field is added. |
 //! | Conformance cases | A new case that asks more of a store needs a new capability, which a backend has to declare. |
 //! | The task that makes a call, the timing of renewals and retries, the value of [`CALL_LIMIT`], texts of errors | Not stable. |

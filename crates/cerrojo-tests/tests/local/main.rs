@@ -2,6 +2,9 @@
 //!
 //! They are one program, because `cargo test` runs one program at a time and the suite waits for 40 s.
 
+#[expect(dead_code, reason = "the example's `main` is not called here")]
+#[path = "../../../cerrojo/examples/cas_store.rs"]
+mod cas_store;
 mod child;
 mod faults;
 mod kills;
@@ -30,7 +33,8 @@ fn main() -> ExitCode {
     let stores = Suite::new(&suite::LocalHarness, &[])
         .other_store(suite::MemoryHarness)
         .other_store(ErasedTwin(suite::MemoryHarness))
-        .other_store(toy::harness());
+        .other_store(toy::harness())
+        .variant(&cas_store::harness());
     stores.run_with(|| {
         vec![
             Group::waiting("faults", faults::tests()),
