@@ -1,15 +1,15 @@
 //! The requests of each operation, as docs/backends/bucket.md lists them.
 
 use cerrojo::{
-    Break, Share,
+    Break, Share, Wait,
     spi::{Backend, Inspect, Lease, Request},
 };
 use cerrojo_testbed::Cloud;
-use cerrojo_tests::{Outcome, millis, ttl};
+use cerrojo_tests::{Outcome, millis, ttl, until};
 use futures_util::future::join_all;
 use libtest_mimic::Trial;
 
-use crate::site::{JOB, Servers, Site, builder, grant, granted, is_refused, on, request};
+use crate::site::{JOB, Servers, Site, builder, grant, granted, is_refused, on, patient, request};
 
 pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     let each = on!(servers, Cloud::ALL, each_operation_makes_the_requests_that_the_page_lists);
@@ -32,8 +32,20 @@ async fn each_operation_makes_the_requests_that_the_page_lists(site: Site) -> Ou
     lease.release().await?;
     count("release", "PUT");
     let second = site.relayed().await?;
-    granted(&second, &request()).await?;
+    let mut lease = granted(&second, &request()).await?;
     count("acquire", "GET PUT");
+    let waiter = patient(&site.relayed_url("")).poll(millis(3_600_000)).connect().await?;
+    let (waiting, direct) = (request().with_wait(Wait::Forever), site.direct().await?);
+    let meanwhile = async {
+        until("it waits", async || Ok(direct.waiters(&name).await?.len() == 1)).await?;
+        count("connect, and join the queue", "GET GET PUT");
+        lease.renew().await?;
+        count("renew after a change", "PUT GET PUT");
+        waiting.cancel_handle().cancel();
+        Outcome::Ok(())
+    };
+    tokio::try_join!(async { Ok(waiter.acquire(&waiting).await?) }, meanwhile)?;
+    count("leave the queue after a change", "PUT GET PUT");
     granted(&site.direct().await?, &Request::new("free".parse()?, ttl(600_000)))
         .await?
         .release()
@@ -65,8 +77,8 @@ async fn the_waiters_of_one_client_share_their_polls(site: Site) -> Outcome {
         client.acquire(&request().with_share(Share::Shared).with_wait(millis(3_000))).await
     };
     assert!(join_all((0..WAITERS).map(wait)).await.iter().all(Result::is_ok));
-    // One waiter alone polls up to 13 times. Each makes its first and last look itself.
+    // One waiter alone polls up to 13 times. Each makes its first and last look itself, and joins and leaves the queue.
     let looks = site.relay.take_requests().len();
-    assert!(looks <= 3 * 13 + 2 * WAITERS, "{looks} requests");
+    assert!(looks <= 3 * 13 + 4 * WAITERS, "{looks} requests");
     Ok(())
 }
