@@ -26,6 +26,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         a_429_is_obeyed_for_as_long_as_it_says,
         a_late_write_does_not_bring_a_deleted_lease_back,
         a_late_acquire_finds_that_it_was_given_back,
+        a_slow_client_does_not_delete_the_lease_that_its_acquire_has_just_made,
         a_page_of_a_gateway_is_no_lease,
         a_missing_right_names_its_verb_and_the_commands_that_give_it,
         without_the_right_to_watch_a_waiter_polls,
@@ -171,6 +172,18 @@ async fn a_late_acquire_finds_that_it_was_given_back(site: Site) -> Outcome {
     );
     assert_eq!(site.relay.deliver_withheld()?, [409]);
     Ok(granted(&other, &crate::site::request()).await?.release().await?)
+}
+
+// Proves: progress
+async fn a_slow_client_does_not_delete_the_lease_that_its_acquire_has_just_made(
+    site: Site,
+) -> Outcome {
+    let client = site.client(&(site.by_relay() + "&delete_after_ms=0")).await?;
+    let late = Fault::ReplyLate(Duration::from_millis(500));
+    site.relay.follow(move |request| if request.method == "GET" { late } else { Fault::None });
+    granted(&client, &request()).await?;
+    assert_eq!(site.methods(), "GET GET GET POST GET PUT");
+    Ok(())
 }
 
 // Proves: short-outage

@@ -325,7 +325,7 @@ async fn a_break_hits_a_holder_that_renews_just_after_it_seemed_gone() {
     operator.holder(&name()).await.unwrap().unwrap();
     pass(6).await;
     table.0.send_modify(|state| {
-        (state.takes_one_write_a_second, state.written_at) = (true, Some(Instant::now()))
+        (state.takes_one_write_a_second, state.written_at) = (true, Some(Instant::now()));
     });
     let renew = async {
         table.0.send_modify(|state| state.takes_one_write_a_second = false);

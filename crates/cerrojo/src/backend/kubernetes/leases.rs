@@ -69,7 +69,8 @@ impl Records for Leases {
         };
         let written = Arc::new(self.api.write(&next).await?);
         self.versions.check(&written, least).await?;
-        if let (Some(sweeper), Key::Of(Kind::Lock, _)) = (&self.sweeper, key) {
+        // A new Lease is free only until the same call writes its grant.
+        if let (Some(sweeper), Key::Of(Kind::Lock, _), Some(_)) = (&self.sweeper, key, old) {
             sweeper.note(&written, new.holders == 0 && !new.has_waiters);
         }
         Ok(written)
