@@ -10,6 +10,7 @@ mod fences;
 mod figures;
 mod handoff;
 mod idle_waiters;
+mod kubernetes;
 mod memory;
 mod places;
 mod postgres;
@@ -27,7 +28,7 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 67] = [
+const ALL: [(&str, SetUp); 69] = [
     ("balancer", balancer::question),
     ("bucket-cycles-gs", bucket::on_google),
     ("bucket-cycles-s3", bucket::on_s3),
@@ -53,6 +54,8 @@ const ALL: [(&str, SetUp); 67] = [
     ("handoff", handoff::question),
     ("idle", handoff::idle_question),
     ("idle-waiters", idle_waiters::question),
+    ("kubernetes-idle", kubernetes::idle),
+    ("kubernetes-take-over", kubernetes::take_over),
     ("memory", memory::question),
     ("postgres-cycles-1", postgres::of_1_task),
     ("postgres-cycles-16", postgres::of_16_tasks),

@@ -10,7 +10,7 @@
 //! | `stage` | what each run has: a folder, a history, a storage, child processes |
 //! | `storage` | the protected resource: counters behind a TCP port, with the library's `Fence` |
 //! | `servers` | starts each kind of store, and forces faults on it |
-//! | `models` | three models for stateright |
+//! | `models` | small models for stateright |
 //! | `report`, `terminal` | a judged history as a page, a picture or text |
 //! | `verdicts` | all verdicts in one form, and the lines that explain a violation |
 #![cfg(target_os = "linux")]

@@ -25,7 +25,9 @@ fn needs_no_peer(args: &[String]) -> bool {
     let mut questions = args.iter().take_while(|arg| !arg.starts_with('-')).peekable();
     questions.peek().is_some()
         && questions.all(|name| {
-            ["serve", "fence", "balancer", "dead-"].iter().any(|start| name.starts_with(start))
+            ["serve", "fence", "balancer", "dead-", "kubernetes"]
+                .iter()
+                .any(|start| name.starts_with(start))
         })
 }
 

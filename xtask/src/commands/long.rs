@@ -79,6 +79,8 @@ const PARTS: &[Part] = &[
     part("variants-others", Work::Other(other_variants)),
     part("faults-redis", Work::Tests(REDIS, WITHOUT_THE_SUITE)),
     part("faults-consensus", Work::Tests(CONSENSUS, WITHOUT_THE_SUITE)),
+    part("faults-kubernetes", Work::Tests(KUBERNETES, &["--skip=[variants]"])),
+    part("command-kubernetes", Work::Tests(&["cerrojo-cli/stores"], &["kubernetes::"])),
     part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
     part("guides-buckets", Work::Tests(&["cerrojo-cli/guides"], &["bucket::"])),
     part("fences", Work::Tests(FENCES, &[])),
@@ -131,6 +133,8 @@ pub(super) fn takes_over(program: &str) -> bool {
 /// The words in the names of the tests that `cargo xtask test` leaves to a part, each after its program.
 const LEFT_TO_PARTS: &[(&str, &str)] = &[
     ("cerrojo-tests/zookeeper", "[faults]"),
+    ("cerrojo-tests/kubernetes", "[faults]"),
+    ("cerrojo-tests/kubernetes", "a_thousand_"),
     ("cerrojo-lab/torture", "a_seeded_round_breaks_no_promise"),
     ("cerrojo-cli/serve", "[crowd]"),
     (PAGE, "accessibility::"),
