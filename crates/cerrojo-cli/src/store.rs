@@ -254,14 +254,21 @@ async fn connect_with_retries(
     lock_args: &LockArgs,
     output: Output,
 ) -> cerrojo::Result<AnyLocker> {
+    let pause = |error: &Error| error.retry_after().unwrap_or_default();
     let error = match open(url, options.clone()).await {
-        Err(error) if should_retry(url, &error) && !lock_args.connect_timeout().is_zero() => error,
+        Err(error) if should_retry(url, &error) && pause(&error) < lock_args.connect_timeout() => {
+            error
+        }
         answer => return answer,
     };
-    options.connect_patience = lock_args.connect_timeout();
+    let again = async {
+        clock::sleep(pause(&error)).await;
+        options.connect_patience = lock_args.connect_timeout();
+        open(url, options).await
+    };
     tokio::select! {
         biased;
-        answer = open(url, options) => answer,
+        answer = again => answer,
         never = report(&error, output), if !lock_args.quiet => match never {},
     }
 }

@@ -222,7 +222,8 @@ fn relay(cluster: &KubeCluster, namespace: &str) -> Result<(), Failed> {
 }
 
 fn watch(cluster: &KubeCluster, namespace: &str) -> Result<(), Failed> {
-    let (relay, path) = (Relay::start(cluster.plain_port())?, leases(namespace) + "?watch=true&resourceVersion=0");
+    let (relay, path) =
+        (Relay::start(cluster.plain_port())?, leases(namespace) + "?watch=true&resourceVersion=0");
     let mut events = BufReader::new(open(cluster, relay.port(), &path));
     await_line(&mut events, "200 OK");
     for name in ["first", "second"] {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cerrojo::{ErrorKind, Instant, LeaseState, Locker, backend::kubernetes::Kubernetes};
+use cerrojo::{Break, ErrorKind, Instant, LeaseState, Locker, backend::kubernetes::Kubernetes};
 use cerrojo_testbed::{KubeScheduler, KubeUser};
 use cerrojo_tests::{LONG, Outcome, check_error, eventually, millis, ttl};
 use libtest_mimic::Trial;
@@ -51,6 +51,8 @@ async fn a_lease_passes_both_ways_at_clean_exits(site: Site) -> Outcome {
         (None, spec(&site)?["holderIdentity"].take())
     );
     assert_eq!(listed.len(), 1);
+    let unnoticed = locks.break_lock(&JOB.parse()?, Break::AtExpiry).await.unwrap_err();
+    check_error(&unnoticed, &[ErrorKind::Invalid], &["--now"])?;
     assert_eq!(
         locks.acquire(JOB).wait(GO_TTL * 5 / 4).await.unwrap_err().kind(),
         ErrorKind::Contended

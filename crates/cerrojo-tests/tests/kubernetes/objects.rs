@@ -167,8 +167,7 @@ async fn a_lease_without_its_record_is_never_taken_for_free(site: Site) -> Outco
 // Proves: store-id, rising-tokens
 async fn a_copy_is_another_store_with_tokens_of_its_own(site: Site) -> Outcome {
     let old = site.direct().await?;
-    let mut lease = granted(&old, &request()).await?;
-    lease.release().await?;
+    let lease = granted(&old, &request()).await?;
     let high = format!("\\\"token\\\":{}", 1_u64 << 40);
     for mut copy in [site.leases()?.remove(0), site.ask("GET", "cerrojo-store", &Value::Null)?] {
         let metadata = copy["metadata"].as_object_mut().unwrap();
@@ -180,13 +179,14 @@ async fn a_copy_is_another_store_with_tokens_of_its_own(site: Site) -> Outcome {
     }
     assert!(site.leases()?[0].to_string().contains(&high));
     let new = site.direct().await?;
+    // The old holder keeps others out. But its token must not become one of the new store.
+    let name = JOB.parse()?;
+    assert!(is_refused(&new).await?);
+    assert_eq!(kind(new.resume(&name, lease.owner(), ttl(9_000)).await), Some(ErrorKind::Lost));
+    new.release(&name, lease.owner()).await?;
     let first = granted(&new, &request()).await?.grant();
     assert_ne!(first.store, old.store_id());
-    check_error(
-        &old.holder(&JOB.parse()?).await.unwrap_err(),
-        &[ErrorKind::Corrupt],
-        &["connect again"],
-    )?;
+    check_error(&old.holder(&name).await.unwrap_err(), &[ErrorKind::Corrupt], &["connect again"])?;
     site.delete_lease()?;
     assert!(granted(&new, &request()).await?.grant().number > first.number);
     Ok(())

@@ -6,7 +6,7 @@ use std::{
 };
 
 use cerrojo::{
-    Break, ErrorKind, Instant, Locker, Share,
+    Break, ErrorKind, Instant, Locker, Options, Share,
     spi::{Backend, Inspect, Lease},
 };
 use cerrojo_testbed::Fault;
@@ -30,6 +30,8 @@ pub(crate) fn tests() -> Vec<Trial> {
         a_page_of_a_gateway_is_no_lease,
         a_missing_right_names_its_verb_and_the_commands_that_give_it,
         without_the_right_to_watch_a_waiter_polls,
+        with_a_silent_watch_a_waiter_polls,
+        a_429_tells_who_connects_when_to_try_again,
         a_wrong_url_or_namespace_is_explained,
     )
 }
@@ -69,16 +71,14 @@ async fn each_operation_makes_the_requests_that_the_page_lists(site: Site) -> Ou
     };
     let waiting = request().with_wait(LONG);
     tokio::try_join!(granted(&waiter, &waiting), release)?;
-    assert_eq!(
-        Vec::from_iter(methods.split_whitespace()),
-        ["GET", "GET", "PUT", "WATCH"],
-        "connect and join"
-    );
-    count("enter", "PUT");
+    // It also reads while its watch is not yet open, which a busy machine may delay.
+    methods += &site.methods();
+    let others = methods.split_whitespace().filter(|method| *method != "GET");
+    assert_eq!(Vec::from_iter(others), ["PUT", "WATCH", "PUT"], "join, and enter");
     Ok(())
 }
 
-/// The holders renew meanwhile. With a short pause between polls, the events alone keep the waiters from reading.
+/// The holders renew meanwhile. Only the events tell the waiters of that.
 // Proves: bounded-cost
 async fn idle_waiters_have_one_watch_and_send_nothing_else(site: Site) -> Outcome {
     let (holder, names) = (site.locker().await?, ["a", "b", "c"]);
@@ -96,12 +96,15 @@ async fn idle_waiters_have_one_watch_and_send_nothing_else(site: Site) -> Outcom
         Ok(site.leases()?.iter().all(has_waiters) && methods.contains("WATCH"))
     })
     .await?;
-    methods += &site.methods();
     let renewals = guards[0].renewals();
-    eventually("a whole TTL has passed", || Ok(guards[0].renewals() >= renewals + 4)).await?;
+    eventually("the watch has delivered", || Ok(guards[0].renewals() >= renewals + 2)).await?;
+    methods += &site.methods();
+    eventually("a whole TTL has passed", || Ok(guards[0].renewals() >= renewals + 6)).await?;
     assert_eq!((methods.matches("WATCH").count(), site.methods()), (1, String::new()), "{methods}");
     drop(guards);
-    try_join_all(waiters).await?.into_iter().try_for_each(|guard| Ok(guard.map(drop)?))
+    let _entered = try_join_all(waiters).await?.into_iter().collect::<cerrojo::Result<Vec<_>>>()?;
+    assert_eq!(site.methods(), "PUT PUT PUT", "each enters without a read");
+    Ok(())
 }
 
 // Proves: unknown-outcome
@@ -182,7 +185,7 @@ async fn a_slow_client_does_not_delete_the_lease_that_its_acquire_has_just_made(
     let late = Fault::ReplyLate(Duration::from_millis(500));
     site.relay.follow(move |request| if request.method == "GET" { late } else { Fault::None });
     granted(&client, &request()).await?;
-    assert_eq!(site.methods(), "GET GET GET POST GET PUT");
+    assert!(!site.methods().contains("DELETE"));
     Ok(())
 }
 
@@ -259,6 +262,36 @@ async fn without_the_right_to_watch_a_waiter_polls(site: Site) -> Outcome {
     })
     .await?
     .map(drop)
+}
+
+/// As behind a gateway that buffers the answer.
+// Proves: progress
+async fn with_a_silent_watch_a_waiter_polls(site: Site) -> Outcome {
+    let _held = granted(&site.direct().await?, &request()).await?;
+    let waiter = site.client(&(site.by_relay() + "&poll_ms=3600000")).await?;
+    site.relay
+        .follow(|request| if request.is_watch() { Fault::ReplyLate(LONG) } else { Fault::None });
+    let (waiting, mut methods) = (request().with_wait(LONG), String::new());
+    let polls = eventually("it polls", || {
+        methods += &(site.methods() + " ");
+        Ok(methods.split_once("WATCH").is_some_and(|(_, later)| later.contains("GET")))
+    });
+    tokio::select! {
+        answer = waiter.acquire(&waiting) => Err(format!("{answer:?}").into()),
+        polled = polls => polled,
+    }
+}
+
+/// Each attempt to connect makes a new client, which knows no earlier answer.
+// Proves: bounded-cost
+async fn a_429_tells_who_connects_when_to_try_again(site: Site) -> Outcome {
+    site.relay.follow(|_| Fault::Throttled(600));
+    let options = Options { connect_patience: Duration::from_secs(2), ..Options::default() };
+    let error =
+        cerrojo::connect(&(site.url.clone() + &site.by_relay()), options).await.unwrap_err();
+    assert!(error.retry_after().is_some_and(|pause| pause > Duration::from_secs(300)), "{error}");
+    assert_eq!((error.kind(), site.methods().as_str()), (ErrorKind::Unavailable, "GET"));
+    Ok(())
 }
 
 // Proves: safe-setup

@@ -100,7 +100,8 @@ struct Change<'a, R: Records, T> {
     /// The record must be read before the next decision, as after a write.
     must_look: bool,
     may_have_written: bool,
-    is_throttled: bool,
+    /// Why the last write was refused, if it was.
+    refusal: Option<Cause>,
 }
 
 impl<R: Records> Store<R> {
@@ -135,7 +136,7 @@ impl<R: Records> Store<R> {
             attempts,
             must_look: false,
             may_have_written: false,
-            is_throttled: false,
+            refusal: None,
         };
         loop {
             let error = match change.go_on(known, &mut step).await {
@@ -171,7 +172,10 @@ impl<R: Records, T> Change<'_, R, T> {
             }
         }
         let mut draft = Draft::new(self.name, &known.view, self.store.id);
-        (draft.may_have_written, draft.is_throttled) = (self.may_have_written, self.is_throttled);
+        draft.may_have_written = self.may_have_written;
+        draft.is_throttled = self.refusal == Some(Cause::RateLimited);
+        draft.is_outrun = matches!(self.refusal, Some(Cause::Conflict | Cause::RateLimited))
+            && self.patience.is_half_over();
         match step(&mut draft) {
             Decision::Leave(value) if is_fresh(known) => Ok(Some(Changed { value, written: None })),
             Decision::Leave(_) => {
@@ -228,7 +232,7 @@ impl<R: Records, T> Change<'_, R, T> {
         let version = answer.inspect_err(|error| {
             known.view.has_write_under_way = was_under_way || error.is_unclear();
             self.may_have_written |= error.is_unclear();
-            self.is_throttled |= error.cause == Cause::RateLimited;
+            self.refusal = Some(error.cause);
             // Refused or never sent: a look would fail in the same way.
             self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
         })?;

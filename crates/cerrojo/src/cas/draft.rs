@@ -17,6 +17,9 @@ use crate::{
 /// How many earlier terms with longer TTLs a holder keeps. Beyond that, the two earliest are merged.
 const LONGER_TERMS_MAX: usize = 8;
 
+/// The longest time in which requests leave the record to a holder that is late. A detached lease is not renewed at all.
+const QUIET_MAX: Duration = Duration::from_secs(10);
+
 /// A step's result, and whether it holds only once the draft is written.
 pub(super) enum Decision<T> {
     Write(T),
@@ -68,7 +71,7 @@ pub(super) struct Blocked {
     waiter: Option<WaiterInfo>,
     /// How many waiters are before it.
     pub(super) place: usize,
-    /// The earliest end of a term after which the request would write, unless the record changes.
+    /// When the request would next write, unless the record changes.
     pub(super) acts_at: Option<Instant>,
     /// The shortest TTL of a holder, or else the request's.
     pub(super) ttl: Duration,
@@ -94,6 +97,8 @@ pub(super) struct Draft<'a> {
     pub(super) may_have_written: bool,
     /// The store has refused a write of this call because of its rate.
     pub(super) is_throttled: bool,
+    /// Other clients' writes have won for half of this call's time.
+    pub(super) is_outrun: bool,
 }
 
 impl<'a> Draft<'a> {
@@ -104,7 +109,8 @@ impl<'a> Draft<'a> {
         (record.token, record.holders) = (view.record.as_ref().and_then(|old| old.token), live);
         record.released = view.record.as_ref().and_then(|old| old.released.clone());
         let queue = Queue::new(view, record.write.clone(), now);
-        Self { name, view, record, ended, queue, now, may_have_written: false, is_throttled: false }
+        let (may_have_written, is_throttled, is_outrun) = Default::default();
+        Self { name, view, record, ended, queue, now, may_have_written, is_throttled, is_outrun }
     }
 
     pub(super) fn into_record(mut self) -> Record {
@@ -145,7 +151,7 @@ impl<'a> Draft<'a> {
             Stay::Yes { answer_limit, may_join }
                 if !matches!(admission, Admission::OtherTotal(_)) =>
             {
-                if has_place || may_join && !self.is_throttled {
+                if has_place || may_join && !self.is_throttled && self.quiet_until().is_none() {
                     self.queue.stay(asker, answer_limit, request.identity());
                 }
             }
@@ -156,7 +162,23 @@ impl<'a> Draft<'a> {
             Admission::OtherTotal(total) => Err(other_total(self.name, share, total)),
             _ => Ok(Turn::Blocked(self.blocked(held, asker, request.ttl()).into())),
         };
-        Decision::write_if(self.queue.is_changed(), turn)
+        // A client that loses each race still has to get its answer in time. The queue can do without this write.
+        Decision::write_if(self.queue.is_changed() && !self.is_outrun, turn)
+    }
+
+    /// If a holder's renewal is overdue: until when no request joins the queue.
+    ///
+    /// A renewal needs a whole round trip in which nobody else writes. Requests that join and leave could deny a far holder that.
+    fn quiet_until(&self) -> Option<Instant> {
+        let end_of_quiet = |holder: &Holder| {
+            let (ttl, left) = (holder.term.ttl(), self.left_of(&holder.term));
+            let overdue_for = ttl.saturating_sub(left).checked_sub(ttl * 4 / 10)?;
+            let rest = (ttl * 3 / 10).min(QUIET_MAX).saturating_sub(overdue_for);
+            // By the store's clock, the rest stays the same for a second.
+            (!rest.is_zero() && !holder.closing)
+                .then(|| self.now + rest.max(Duration::from_millis(500)))
+        };
+        self.record.holders.iter().filter_map(end_of_quiet).max()
     }
 
     /// Removes the waiters that have ignored a call, but never the asker. Returns how many of them had a place.
@@ -193,11 +215,12 @@ impl<'a> Draft<'a> {
     fn blocked(&self, held: Load, asker: Asker, asked: Ttl) -> Blocked {
         let holders = || self.record.holders.iter();
         let ends = holders().map(|holder| self.view.watch.end_of(holder));
+        let joins_at = self.quiet_until().filter(|_| !self.queue.has(asker));
         Blocked {
             holder: self.holders().next(),
             waiter: self.queue.reason(held, asker),
             place: self.queue.count_before(asker),
-            acts_at: ends.chain(self.queue.next_duty(held, asker)).min(),
+            acts_at: ends.chain(self.queue.next_duty(held, asker)).chain(joins_at).min(),
             ttl: holders().map(|holder| holder.term.ttl()).min().unwrap_or(asked.get()),
             seen: self.view.number,
         }
@@ -329,7 +352,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// The time that is left of a term. It is only displayed, so the store's clock counts without a margin.
+    /// The time that is left of a term. It ends no lease, so the store's clock counts without a margin.
     fn left_of(&self, term: &Term) -> Duration {
         let age = term.at.and_then(|at| self.view.age(at.saturating_add(1))).unwrap_or_default();
         term.ttl().saturating_sub(age).min(self.view.watch.end_of_term(term).since(self.now))

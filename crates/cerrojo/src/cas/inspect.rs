@@ -13,7 +13,7 @@ use super::{
     store::Store,
 };
 use crate::{
-    Break, HolderInfo, LockName, Result, WaiterInfo,
+    Break, Error, ErrorKind, HolderInfo, LockName, Result, WaiterInfo,
     clock::Instant,
     net::request::{Answer, Cause},
     spi::CALL_LIMIT,
@@ -138,6 +138,10 @@ impl<R: Records> Store<R> {
         let step = |draft: &mut Draft<'_>| {
             let victims = chosen.get_or_insert_with(|| draft.grants(only));
             first = first.take().or_else(|| draft.first_of(victims));
+            // Only another library's holder has no token.
+            if when == Break::AtExpiry && first.as_ref().is_some_and(|it| it.token.is_none()) {
+                return Decision::Leave(false);
+            }
             let is_changed = match when {
                 Break::AtExpiry => draft.close(victims),
                 Break::Now => {
@@ -146,10 +150,15 @@ impl<R: Records> Store<R> {
                 }
             };
             // What is reported as free must not be renewed by a client that has not seen it end.
-            Decision::write_if(is_changed || draft.has_ended_holders(), ())
+            Decision::write_if(is_changed || draft.has_ended_holders(), true)
         };
         let slot = self.slots.of(name);
-        self.change(&slot, Call::with_a_look(), step).await?;
+        if !self.change(&slot, Call::with_a_look(), step).await?.value {
+            let message = format!(
+                "`{name}` is held by another library, which would go on renewing: only `break --now` takes it"
+            );
+            return Err(Error::new(ErrorKind::Invalid, message));
+        }
         slot.freed.notify_waiters();
         Ok(first.map(|holder| HolderInfo { broken: true, ..holder }))
     }

@@ -153,12 +153,6 @@ impl<'a> Queue<'a> {
         self.remove(|waiter| waiter.owner == owner && share.is_none_or(|it| waiter.share == it));
     }
 
-    /// Lets the asker's place end by itself, unless another request of its owner answers for it.
-    pub(super) fn let_go(&mut self, asker: Asker) {
-        let own = self.waiters.iter().position(|waiter| asker.is(waiter));
-        self.call(own);
-    }
-
     /// Tells the waiter with this id to give up, and returns it. It keeps nobody out from now on.
     pub(super) fn dismiss(&mut self, id: &str) -> Option<WaiterInfo> {
         let (index, waiter) = self.standing().find(|(_, waiter)| waiter.owner.short() == id)?;

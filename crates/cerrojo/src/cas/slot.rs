@@ -168,7 +168,7 @@ pub(super) struct Watch {
     ends: Ends,
     /// Apart from those of the holders, which have a margin.
     ends_of_waiters: Ends,
-    last_asked_at: Option<Instant>,
+    last_seen_at: Option<Instant>,
 }
 
 impl Watch {
@@ -182,7 +182,7 @@ impl Watch {
         let of_waiters =
             record.waiters.iter().map(|it| end(&self.ends_of_waiters, &it.term, sighting.time));
         (self.ends, self.ends_of_waiters) = (of_holders.collect(), of_waiters.collect());
-        self.last_asked_at = Some(sighting.asked_at);
+        self.last_seen_at = Some(sighting.answered_at);
     }
 
     /// Whether the store's time would make a difference to [`Watch::see`].
@@ -204,9 +204,9 @@ impl Watch {
         sighting.answered_at + if left.is_zero() { left } else { left + left / 100 + ALLOWANCE }
     }
 
-    /// A client that has looked lately knows that a new term is young, whatever the store's clock says.
+    /// A client that has seen the record lately knows that a new term is young, whatever the store's clock says.
     fn is_newcomer(&self, term: &Term, asked_at: Instant) -> bool {
-        self.last_asked_at.is_none_or(|last| asked_at.since(last) >= term.ttl())
+        self.last_seen_at.is_none_or(|last| asked_at.since(last) >= term.ttl())
     }
 
     pub(super) fn end_of_term(&self, term: &Term) -> Instant {

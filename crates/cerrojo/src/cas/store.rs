@@ -159,6 +159,8 @@ impl<R: Records> Store<R> {
         } else if record.store != self.id {
             // A copy from another store may count far above our floors. Our tokens would fall when it is deleted.
             record.token = None;
+            // Its holders keep others out until they end. A renewal would pair their tokens with our id.
+            record.holders.iter_mut().for_each(|holder| holder.closing |= holder.token.is_some());
         }
         Ok(Some(record))
     }

@@ -9,13 +9,14 @@ use super::{
     Settings,
 };
 use crate::{
-    Break, LockName, Share, Ttl, Wait,
+    Break, LeaseState, LockName, Locker, Share, Ttl, Wait,
     clock::{self, Instant},
     spi::{Acquired, Backend, Inspect, Lease, Request},
 };
 
+/// With the time that a request or an answer takes.
 #[derive(Clone)]
-struct Table(watch::Sender<State>);
+struct Table(watch::Sender<State>, Duration);
 
 #[derive(Default)]
 struct State {
@@ -35,7 +36,9 @@ impl Records for Table {
     type Version = u64;
 
     async fn read(&self, key: Key<'_>) -> Answer<Look<u64>> {
+        clock::sleep(self.1).await;
         let row = self.0.borrow().rows.get(&(key == Key::Store)).cloned();
+        clock::sleep(self.1).await;
         let Some((text, version, written)) = row else { return Ok(Look::new(None)) };
         let look = Look::new(Some((text, version))).with_times(Some(written), Some(secs()));
         Ok(look.with_floor(NonZeroU64::MIN.saturating_add(version)))
@@ -43,6 +46,7 @@ impl Records for Table {
 
     async fn write(&self, key: Key<'_>, new: &Content, old: Option<&u64>) -> Answer<u64> {
         let mut answer = Err(RequestError::conflict());
+        clock::sleep(self.1).await;
         self.0.send_if_modified(|state| {
             let is_early = state.written_at.is_some_and(|at| Instant::now().since(at) < SECOND);
             if state.takes_one_write_a_second && is_early {
@@ -54,6 +58,7 @@ impl Records for Table {
             }
             answer.is_ok()
         });
+        clock::sleep(self.1).await;
         answer
     }
 
@@ -94,7 +99,22 @@ async fn pass(secs: u32) {
 
 impl Table {
     fn new() -> Self {
-        Self(watch::Sender::default())
+        Self(watch::Sender::default(), Duration::ZERO)
+    }
+
+    /// The same store, at a round trip of 800 ms.
+    fn far(&self) -> Self {
+        Self(self.0.clone(), Duration::from_millis(400))
+    }
+
+    /// Requests that each wait for a moment in vain, one after the other.
+    fn start_impatient_waiters(&self) {
+        let table = self.clone();
+        tokio::spawn(async move {
+            loop {
+                table.ask(&request(Share::Exclusive, 9).with_wait(SECOND / 2)).await;
+            }
+        });
     }
 
     /// A new process, with the settings of a bucket or of Kubernetes.
@@ -226,7 +246,7 @@ async fn a_first_try_passes_a_holder_and_waiters_that_died_long_ago() {
 async fn live_waiters_keep_their_places_when_a_holder_dies() {
     let table = Table::new();
     table.ask(&request(Share::Exclusive, 30)).await.unwrap();
-    pass(15).await;
+    pass(25).await;
     let mut waiters = Vec::new();
     for _ in 0..3 {
         waiters.push(table.waiter(Share::Exclusive).await);
@@ -277,11 +297,11 @@ async fn a_request_outside_a_full_queue_calls_two_waiters_a_minute() {
 
 // Proves: arrival-order
 #[tokio::test(start_paused = true)]
-async fn a_kept_place_goes_to_the_owners_next_request_or_ends() {
+async fn a_kept_place_goes_to_the_owners_next_request_without_a_write() {
     let table = Table::new();
     let _held = table.hold(Share::Exclusive).await;
     let (client, owner) = (table.client().await, crate::OwnerId::random());
-    let mut others = Vec::new();
+    let (mut others, before) = (Vec::new(), table.writes());
     for _ in 0..2 {
         let request = request(Share::Exclusive, 9).with_owner(owner).with_wait(Wait::Forever);
         let leave = async {
@@ -296,8 +316,7 @@ async fn a_kept_place_goes_to_the_owners_next_request_or_ends() {
         pass(1).await;
         assert_eq!(client.waiters(&name()).await.unwrap()[0].id, owner.short());
     }
-    pass(2).await;
-    assert_eq!(table.queue_length().await, others.len());
+    assert_eq!(table.writes() - before, 3, "one for each who has joined");
 }
 
 // Proves: short-outage
@@ -314,6 +333,27 @@ async fn a_crowd_that_joins_leaves_a_holder_enough_of_one_write_a_second() {
     pass(600).await;
     // One may have missed a call just now.
     assert!(table.queue_length().await >= 18);
+}
+
+/// The holder needs a whole round trip without another write.
+// Proves: short-outage
+#[tokio::test(start_paused = true)]
+async fn a_far_holder_keeps_its_lock_while_near_waiters_come_and_go() {
+    let table = Table::new();
+    let locks = Locker::new(table.far().client().await);
+    let guard = locks.acquire(name()).await.unwrap();
+    table.start_impatient_waiters();
+    pass(300).await;
+    assert_ne!(guard.state(), LeaseState::Lost);
+}
+
+// Proves: time-limits
+#[tokio::test(start_paused = true)]
+async fn a_far_waiter_that_cannot_join_a_busy_queue_waits_without_an_error() {
+    let table = Table::new();
+    let _held = table.hold(Share::Exclusive).await;
+    table.start_impatient_waiters();
+    assert!(table.far().ask(&request(Share::Exclusive, 9).with_wait(SECOND * 60)).await.is_none());
 }
 
 /// The operator's client has seen the lease end. The holder's renewal wins against the write that would remove it.

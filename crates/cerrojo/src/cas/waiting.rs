@@ -147,19 +147,21 @@ impl<R: Records> Waiter<'_, R> {
         self.request.while_waiting(clock::sleep(pause)).await;
     }
 
-    /// If this fails, the place ends like that of a dead waiter.
+    /// If this fails, the place ends like that of a dead waiter. So does a kept place that no other request takes.
     async fn leave(&self) {
+        if self.request.keeps_place() {
+            return;
+        }
         let step = |draft: &mut Draft<'_>| {
-            match self.request.keeps_place() {
-                true => draft.queue.let_go(self.asker),
-                false => draft.queue.leave(self.asker.owner, Some(self.asker.share)),
-            }
+            draft.queue.leave(self.asker.owner, Some(self.asker.share));
             Decision::write_if(draft.queue.is_changed(), ())
         };
-        if let Err(error) = self.store.change(self.slot, Call::from_memory(), step).await {
-            tell!(debug, lock = self.slot.name.as_str(), %error, "a waiter could not leave the queue");
+        match self.store.change(self.slot, Call::from_memory(), step).await {
+            Ok(changed) => changed.written.iter().for_each(|_| self.slot.freed.notify_waiters()),
+            Err(error) => {
+                tell!(debug, lock = self.slot.name.as_str(), %error, "a waiter could not leave the queue");
+            }
         }
-        self.slot.freed.notify_waiters();
     }
 }
 

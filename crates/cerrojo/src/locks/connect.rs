@@ -111,11 +111,12 @@ pub async fn connect(url: &str, options: Options) -> Result<AnyLocker> {
             Err(error) if error.kind().may_pass() => error,
             answer => return answer,
         };
-        if Instant::now() >= end {
+        let asked_for = error.retry_after().unwrap_or_default();
+        if asked_for >= end.remaining() {
             return Err(error);
         }
         tell!(debug, %error, "the store cannot be opened, asking again");
-        clock::sleep(backoff.next(PAUSES).min(end.remaining())).await;
+        clock::sleep(backoff.next(PAUSES).max(asked_for).min(end.remaining())).await;
     }
 }
 

@@ -84,13 +84,13 @@ impl RequestError {
             Cause::Corrupt => ErrorKind::Corrupt,
             _ => ErrorKind::Unavailable,
         };
-        Error::new(kind, format!("{place}: {self}"))
+        Error::new(kind, format!("{place}: {self}")).with_retry_after(self.retry_after)
     }
 
     /// The error of a call that may have written.
     pub(crate) fn unknown_at(self, place: &str) -> Error {
         let message = format!("{place}: it is unknown whether a write took effect: {self}");
-        Error::new(ErrorKind::Indeterminate, message)
+        Error::new(ErrorKind::Indeterminate, message).with_retry_after(self.retry_after)
     }
 }
 
@@ -140,6 +140,10 @@ impl Patience {
     pub(crate) fn of(limit: Duration) -> Self {
         let (conflicts, failures) = Default::default();
         Self { limit, end: Instant::now() + limit, conflicts, failures }
+    }
+
+    pub(crate) fn is_half_over(&self) -> bool {
+        self.end.remaining() < self.limit / 2
     }
 
     /// One request, in the time that is left.

@@ -1,6 +1,6 @@
 //! One error type; its kind says what the caller should do.
 
-use std::{error::Error as StdError, fmt};
+use std::{error::Error as StdError, fmt, time::Duration};
 
 use crate::{
     HolderInfo, InvalidName, InvalidShare, InvalidTtl, LockName, WaiterInfo, clock::Instant,
@@ -67,6 +67,7 @@ struct Inner {
     is_source_told: bool,
     /// Until when the request that has failed may still arrive and take effect, if the store has such a deadline.
     deadline: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 impl Error {
@@ -83,6 +84,7 @@ impl Error {
             source: None,
             is_source_told: false,
             deadline: None,
+            retry_at: None,
         }))
     }
 
@@ -110,6 +112,18 @@ impl Error {
     /// Until when a request with an unknown outcome may still take effect. `None`: no time is known.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.0.deadline
+    }
+
+    pub(crate) fn with_retry_after(mut self, pause: Duration) -> Self {
+        self.0.retry_at = (!pause.is_zero()).then(|| Instant::now() + pause);
+        self
+    }
+
+    /// How much longer an overloaded store has asked to be left alone. A locker obeys that by itself. Wait for it before you
+    /// connect again.
+    #[must_use]
+    pub fn retry_after(&self) -> Option<Duration> {
+        self.0.retry_at.map(Instant::remaining)
     }
 
     /// Adds the holder of the lock.

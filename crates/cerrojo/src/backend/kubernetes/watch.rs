@@ -2,7 +2,7 @@
 //! streams on one connection.
 //!
 //! The first waiter starts it, and it ends some seconds after the last. Each request begins with the state of all
-//! Leases that are awaited. Nothing rests on it: while it is broken, waiters read their Leases each second.
+//! Leases that are awaited. Nothing rests on it: while it is broken or behind, waiters read their Leases each second.
 
 use std::{
     collections::HashMap,
@@ -80,11 +80,18 @@ impl Watches {
             return std::future::pending().await;
         };
         let (mut events, mut is_broken) = (watch.listen(seen.name()), watch.is_broken.subscribe());
+        // A watch that works delivers each version of a Lease with waiters, so also the one that was seen.
+        let mut delivered = events.clone();
         let event =
             async { events.wait_for(|event| event.version > version).await.ok()?.lease.clone() };
         let poll = async {
-            drop(is_broken.wait_for(|is_broken| *is_broken).await);
-            clock::sleep(rng::jitter(POLL)).await;
+            let pause = rng::jitter(POLL);
+            let has_caught_up =
+                async { delivered.wait_for(|it| it.version >= version).await.is_ok() };
+            if clock::within(pause, has_caught_up).await.is_ok() {
+                drop(is_broken.wait_for(|is_broken| *is_broken).await);
+                clock::sleep(pause).await;
+            }
         };
         tokio::select! {
             lease = event => lease,
