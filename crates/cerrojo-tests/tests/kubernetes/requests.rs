@@ -286,7 +286,8 @@ async fn with_a_silent_watch_a_waiter_polls(site: Site) -> Outcome {
 // Proves: bounded-cost
 async fn a_429_tells_who_connects_when_to_try_again(site: Site) -> Outcome {
     site.relay.follow(|_| Fault::Throttled(600));
-    let options = Options { connect_patience: Duration::from_secs(2), ..Options::default() };
+    let mut options = Options::default();
+    options.connect_patience = Duration::from_secs(2);
     let error =
         cerrojo::connect(&(site.url.clone() + &site.by_relay()), options).await.unwrap_err();
     assert!(error.retry_after().is_some_and(|pause| pause > Duration::from_secs(300)), "{error}");
