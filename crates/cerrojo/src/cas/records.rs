@@ -61,7 +61,7 @@ pub trait Records: Send + Sync + 'static {
     /// Waits until a lock's record has a version that came after `seen`, and returns the latest. `None` makes the waiter read the
     /// record now. Default: it never returns, and waiters poll.
     ///
-    /// A change may be missed, since waiters also poll. A store that has this method should set [`Settings::answer_limit`](super::Settings::answer_limit).
+    /// A change may be missed, since waiters also poll. A store that has this method should set [`Settings::answer_limit`](field@super::Settings::answer_limit).
     fn changed(
         &self,
         _name: &LockName,
