@@ -1,7 +1,7 @@
 //! The Leases as operators and other programs see and change them.
 
 use cerrojo::{
-    ErrorKind, Identity, Locker, Once, Share,
+    Break, ErrorKind, Identity, Locker, Once, Share,
     spi::{Acquired, Backend, Inspect, Lease, Request},
 };
 use cerrojo_tests::{LONG, Outcome, check_error, eventually, kind, ttl, until};
@@ -21,6 +21,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         what_others_add_to_a_lease_stays,
         a_lease_without_its_record_is_never_taken_for_free,
         a_copy_is_another_store_with_tokens_of_its_own,
+        a_break_reaches_a_holder_of_the_store_before,
         a_client_deletes_what_it_has_left_free,
         a_prune_deletes_free_leases_and_no_others,
         a_full_record_takes_no_more_readers_and_loses_none,
@@ -189,6 +190,16 @@ async fn a_copy_is_another_store_with_tokens_of_its_own(site: Site) -> Outcome {
     check_error(&old.holder(&name).await.unwrap_err(), &[ErrorKind::Corrupt], &["connect again"])?;
     site.delete_lease()?;
     assert!(granted(&new, &request()).await?.grant().number > first.number);
+    Ok(())
+}
+
+/// That holder renews without a read, and so knows nothing of the new store until its Lease changes.
+// Proves: breaking
+async fn a_break_reaches_a_holder_of_the_store_before(site: Site) -> Outcome {
+    let mut lease = granted(&site.direct().await?, &request()).await?;
+    site.ask("DELETE", "cerrojo-store", &Value::Null)?;
+    assert!(site.direct().await?.break_lock(&JOB.parse()?, Break::AtExpiry).await?.is_some());
+    assert_eq!(kind(lease.renew().await), Some(ErrorKind::Corrupt));
     Ok(())
 }
 

@@ -166,9 +166,10 @@ impl<'a> Draft<'a> {
         Decision::write_if(self.queue.is_changed() && !self.is_outrun, turn)
     }
 
-    /// If a holder's renewal is overdue: until when no request joins the queue.
+    /// If an exclusive holder's renewal is overdue: until when no request joins the queue.
     ///
     /// A renewal needs a whole round trip in which nobody else writes. Requests that join and leave could deny a far holder that.
+    /// Readers get no such time: theirs could follow each other without end, and so starve a writer.
     fn quiet_until(&self) -> Option<Instant> {
         let end_of_quiet = |holder: &Holder| {
             let (ttl, left) = (holder.term.ttl(), self.left_of(&holder.term));
@@ -178,7 +179,7 @@ impl<'a> Draft<'a> {
             (!rest.is_zero() && !holder.closing)
                 .then(|| self.now + rest.max(Duration::from_millis(500)))
         };
-        self.record.holders.iter().filter_map(end_of_quiet).max()
+        self.record.holders.iter().find(|holder| holder.share.is_exclusive()).and_then(end_of_quiet)
     }
 
     /// Removes the waiters that have ignored a call, but never the asker. Returns how many of them had a place.
@@ -287,6 +288,22 @@ impl<'a> Draft<'a> {
     /// Releases, unless another write than `last` has started a term that still runs.
     pub(super) fn abandon(&mut self, whose: Whose, last: &WriteId) -> Decision<bool> {
         if self.has_other_term(whose, last) { Decision::Leave(false) } else { self.release(whose) }
+    }
+
+    /// The id that this draft's write would have.
+    pub(super) fn write_id(&self) -> &WriteId {
+        &self.record.write
+    }
+
+    /// The holder's share, if this write has started its latest term and it may still renew.
+    pub(super) fn share_renewed_by(&self, whose: Whose, write: &WriteId) -> Option<Share> {
+        let own = self.record.holders.iter().find(|own| whose.is(own) && !own.closing)?;
+        (own.term.write == *write).then_some(own.share)
+    }
+
+    /// Whether a client of an earlier store has written the known version.
+    pub(super) fn is_of_another_store(&self) -> bool {
+        self.view.record.as_ref().is_some_and(|old| old.store != self.record.store)
     }
 
     /// The number of the write that has started the holder's latest term.

@@ -143,7 +143,8 @@ impl<R: Records> Store<R> {
                 return Decision::Leave(false);
             }
             let is_changed = match when {
-                Break::AtExpiry => draft.close(victims),
+                // The holders of another store count as broken already, but learn of that only by a write.
+                Break::AtExpiry => draft.close(victims) || draft.is_of_another_store(),
                 Break::Now => {
                     let released = victims.iter().map(|victim| draft.release(*victim));
                     released.filter(|decision| matches!(decision, Decision::Write(_))).count() > 0

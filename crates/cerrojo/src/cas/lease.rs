@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, OwnerId, Result, Ttl,
+    clock::Instant,
     net::write_id::WriteId,
     spi::{
         Lease, not_held,
@@ -26,6 +27,8 @@ pub struct EngineLease<R: Records> {
     token: NonZeroU64,
     /// The write that has started the present TTL.
     write: WriteId,
+    /// The writes of renewals that have failed since, each with a time before it left. One of them may have been made.
+    unanswered: Vec<(WriteId, Instant)>,
 }
 
 impl<R: Records> EngineLease<R> {
@@ -48,6 +51,7 @@ impl<R: Records> EngineLease<R> {
             terms,
             token,
             write: written.write,
+            unanswered: Vec::new(),
         })
     }
 
@@ -69,17 +73,34 @@ impl<R: Records> Lease for EngineLease<R> {
         Some(self.write.number())
     }
 
+    /// A far client may not win another race soon. So a write that an earlier call has made in vain counts, while it is young.
     async fn renew(&mut self) -> Result<()> {
         let (whose, ttl) = (self.whose(), self.terms.ttl);
-        let changed = self
-            .store
-            .change(&self.slot, Call::of_holder(), |draft| draft.renew(whose, ttl))
-            .await?;
-        changed.value?;
-        let written = changed.written.ok_or_else(|| not_held(&self.terms.name))?;
-        self.terms.renewed(written.sent);
-        self.terms.share = written.holder_of(whose.owner).map_or(self.terms.share, |own| own.share);
-        self.write = written.write;
+        let Self { store, slot, unanswered, .. } = self;
+        unanswered.retain(|(_, sent)| Instant::now().since(*sent) < ttl.get() / 3);
+        let step = |draft: &mut Draft<'_>| {
+            let made = |(write, sent): &(WriteId, Instant)| {
+                Some((write.clone(), *sent, draft.share_renewed_by(whose, write)?))
+            };
+            if let Some(found) = unanswered.iter().find_map(made) {
+                return Decision::Leave(Ok(Some(found)));
+            }
+            unanswered.push((draft.write_id().clone(), Instant::now()));
+            match draft.renew(whose, ttl) {
+                Decision::Write(renewed) => Decision::Write(renewed.map(|()| None)),
+                Decision::Leave(lost) => Decision::Leave(lost.map(|()| None)),
+            }
+        };
+        let changed = store.change(slot, Call::of_holder(), step).await?;
+        let of_this_call = changed.written.map(|written| {
+            let share = written.holder_of(whose.owner).map_or(self.terms.share, |own| own.share);
+            (written.write, written.sent, share)
+        });
+        let (write, sent, share) =
+            changed.value?.or(of_this_call).ok_or_else(|| not_held(&self.terms.name))?;
+        self.terms.renewed(sent);
+        (self.terms.share, self.write) = (share, write);
+        self.unanswered.clear();
         Ok(())
     }
 

@@ -108,13 +108,13 @@ impl Table {
     }
 
     /// Requests that each wait for a moment in vain, one after the other.
-    fn start_impatient_waiters(&self) {
+    fn start_impatient_waiters(&self) -> JoinHandle<()> {
         let table = self.clone();
         tokio::spawn(async move {
             loop {
                 table.ask(&request(Share::Exclusive, 9).with_wait(SECOND / 2)).await;
             }
-        });
+        })
     }
 
     /// A new process, with the settings of a bucket or of Kubernetes.
@@ -339,12 +339,44 @@ async fn a_crowd_that_joins_leaves_a_holder_enough_of_one_write_a_second() {
 // Proves: short-outage
 #[tokio::test(start_paused = true)]
 async fn a_far_holder_keeps_its_lock_while_near_waiters_come_and_go() {
+    for one_way_ms in (300..=600).step_by(25) {
+        let table = Table::new();
+        let far = Table(table.0.clone(), Duration::from_millis(one_way_ms));
+        let locks = Locker::new(far.client().await);
+        let guard = locks.acquire(name()).wait(SECOND * 60).await.unwrap();
+        let waiters = table.start_impatient_waiters();
+        pass(120).await;
+        assert_ne!(guard.state(), LeaseState::Lost, "{one_way_ms} ms");
+        waiters.abort();
+    }
+}
+
+/// The keeper has given up the first call just after its write was made.
+// Proves: short-outage
+#[tokio::test(start_paused = true)]
+async fn a_renewal_finds_the_write_of_the_one_before() {
     let table = Table::new();
-    let locks = Locker::new(table.far().client().await);
-    let guard = locks.acquire(name()).await.unwrap();
-    table.start_impatient_waiters();
-    pass(300).await;
-    assert_ne!(guard.state(), LeaseState::Lost);
+    let mut lease = table.far().hold(Share::Exclusive).await;
+    pass(10).await;
+    let (before, writes) = (Instant::now(), table.writes());
+    assert!(clock::within(SECOND / 2, lease.renew()).await.is_err());
+    lease.renew().await.unwrap();
+    assert_eq!((lease.counted_from(), table.writes() - writes), (before, 1));
+    lease.renew().await.unwrap();
+    assert_eq!(table.writes() - writes, 2);
+}
+
+// Proves: share-order
+#[tokio::test(start_paused = true)]
+async fn readers_that_never_renew_do_not_keep_a_writer_out_of_the_queue() {
+    let (table, reader) = (Table::new(), || request(Share::Shared, 30));
+    for _ in 0..4 {
+        table.ask(&reader()).await.unwrap();
+        pass(5).await;
+    }
+    let _writer = table.waiter(Share::Exclusive).await;
+    pass(1).await;
+    assert!(table.ask(&reader()).await.is_none());
 }
 
 // Proves: time-limits
