@@ -8,9 +8,10 @@ use std::{
 };
 
 use cerrojo::{
-    FencedGuard, Instant, Locker, Result,
+    FencedGuard, Instant, Locker, OwnerId, Result,
     backend::local::{Local, TICK},
     clock,
+    spi::{Acquired, Backend, PLACE_KEPT, Request},
 };
 use cerrojo_tests::{LONG, Outcome, millis, test, ttl, until};
 use libtest_mimic::Trial;
@@ -25,6 +26,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("a_waiter_whose_wake_ups_are_all_lost_gets_the_lock", all_lost),
         test("a_waiter_stays_in_the_queue_while_its_process_gets_other_messages", never_quiet),
         test("a_stopped_waiter_is_passed_while_the_next_process_gets_other_messages", stopped),
+        test("a_place_that_is_kept_again_lasts_from_the_second_time", kept_again),
     ]
 }
 
@@ -121,6 +123,26 @@ async fn never_quiet() -> Outcome {
     })
     .await?;
     site.hand_over(waiting).await
+}
+
+/// A server does this for a client that waits by short requests.
+// Proves: arrival-order
+async fn kept_again() -> Outcome {
+    let site = Site::start().await?;
+    let (store, owner) = (Local::connect(store_in(site.place.path())).await?, OwnerId::random());
+    let mut kept = Instant::now();
+    for _ in 0..2 {
+        let request = Request::new("job".parse()?, ttl(9_000)).with_owner(owner).with_wait(LONG);
+        let leave = async {
+            clock::sleep(PLACE_KEPT / 4).await;
+            kept = Instant::now();
+            request.cancel_handle().cancel_keeping_place();
+        };
+        assert!(matches!(tokio::join!(store.acquire(&request), leave).0?, Acquired::Refused(_)));
+    }
+    until("the end of the place", async || Ok(site.waiting().await? == 0)).await?;
+    assert!(Instant::now().since(kept) >= PLACE_KEPT);
+    Ok(())
 }
 
 /// The release wakes only the first waiter, so the second has to look for itself.

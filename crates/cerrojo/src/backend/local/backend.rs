@@ -160,7 +160,7 @@ impl Local {
                         ask.queued = None;
                     }
                     if request.keeps_place() {
-                        return Ok(keep_place(entry.place));
+                        return Ok(keep_place(entry));
                     }
                     // Nobody might hear of a grant.
                     if request.is_cancelled() {

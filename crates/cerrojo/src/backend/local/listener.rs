@@ -56,7 +56,7 @@ struct ListenerHandle {
     bell: Bell,
 }
 
-/// One waiter. It is registered until it is dropped.
+/// One waiter. It is registered until it is dropped, or its owner's next request takes over.
 #[derive(Debug)]
 pub(super) struct Waiter {
     waiters: Arc<Waiters>,
@@ -175,7 +175,9 @@ impl Waiter {
 impl Drop for Waiter {
     fn drop(&mut self) {
         let mut state = self.waiters.state.lock();
-        state.waiting.remove(&self.owner);
+        if state.waiting.get(&self.owner).is_some_and(|latest| Arc::ptr_eq(latest, &self.woken)) {
+            state.waiting.remove(&self.owner);
+        }
         if state.waiting.is_empty() {
             state.watched.clear();
         }
