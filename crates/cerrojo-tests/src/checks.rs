@@ -1,11 +1,22 @@
 //! Assertions about guards, lockers and errors.
 
-use cerrojo::{Error, ErrorKind, Guard, LeaseState, Locker, Result, Token, clock, spi::Backend};
+use cerrojo::{
+    Error, ErrorKind, Guard, LeaseState, Locker, Result, Token, clock,
+    spi::{Acquired, Backend, Request},
+};
 
 use crate::{
     test::Outcome,
     time::{LONG, eventually, ttl},
 };
+
+/// The lease of a request that the store must grant.
+pub async fn granted<B: Backend>(store: &B, request: &Request) -> Outcome<B::Lease> {
+    match store.acquire(request).await? {
+        Acquired::Granted(lease) => Ok(lease),
+        Acquired::Refused(refusal) => Err(format!("refused: {refusal:?}").into()),
+    }
+}
 
 /// Waits for two more renewals, and checks that the lock is not lost.
 pub async fn goes_on<T: Token>(guard: &Guard<T>) -> Outcome {

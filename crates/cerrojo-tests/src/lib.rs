@@ -22,7 +22,7 @@ pub mod waiter;
 pub mod waiter_process;
 pub mod warnings;
 
-pub use checks::{check_error, goes_on, is_lost, kind, kind_of, let_go, works};
+pub use checks::{check_error, goes_on, granted, is_lost, kind, kind_of, let_go, works};
 pub use test::{Group, Outcome, bounded, is_long, rounds, run, runtime, test, test_on};
 pub use time::{LONG, block_until, connected, eventually, millis, soon, ttl, until};
 

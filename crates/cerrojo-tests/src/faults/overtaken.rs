@@ -10,7 +10,7 @@ use cerrojo_testbed::{Direction, Proxy};
 use libtest_mimic::Trial;
 
 use super::{FaultSite, hold, site::is_released};
-use crate::{LONG, Outcome, eventually, goes_on, kind, millis, ttl, until, waiter::NAME};
+use crate::{LONG, Outcome, eventually, goes_on, granted, kind, millis, ttl, until, waiter::NAME};
 
 pub const HOUR_MS: u64 = 3_600_000;
 /// The limit of the slow client's calls.
@@ -151,14 +151,6 @@ impl<S: FaultSite> Two<S> {
         self.overtake(lease.owner()).await?;
         lease.release().await?;
         is_released(&self.site).await
-    }
-}
-
-/// The lease of a request that the store must grant.
-pub async fn granted<B: Backend>(store: &B, request: &Request) -> cerrojo::Result<B::Lease> {
-    match store.acquire(request).await? {
-        Acquired::Granted(lease) => Ok(lease),
-        Acquired::Refused(_) => panic!("the lock is not free"),
     }
 }
 

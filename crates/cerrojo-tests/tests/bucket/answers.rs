@@ -9,10 +9,10 @@ use cerrojo::{
     spi::{Backend, Inspect, Lease, Request},
 };
 use cerrojo_testbed::{BucketServer, Cloud, Fault};
-use cerrojo_tests::{Outcome, check_error, connected, kind, test, ttl};
+use cerrojo_tests::{Outcome, check_error, connected, granted, kind, test, ttl};
 use libtest_mimic::Trial;
 
-use crate::site::{JOB, Servers, Site, builder, grant, granted, is_refused, on, request};
+use crate::site::{JOB, Servers, Site, builder, grant, is_refused, on, request};
 
 pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     let all = on!(

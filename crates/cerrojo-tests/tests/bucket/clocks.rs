@@ -7,10 +7,12 @@ use cerrojo::{
     spi::{Inspect, Lease},
 };
 use cerrojo_testbed::{BucketServer, Cloud, Fault, need};
-use cerrojo_tests::{LONG, Outcome, bounded, eventually, goes_on, kind, runtime, test, ttl};
+use cerrojo_tests::{
+    LONG, Outcome, bounded, eventually, goes_on, granted, kind, runtime, test, ttl,
+};
 use libtest_mimic::Trial;
 
-use crate::site::{JOB, Site, builder, clouds, granted, is_refused, patient, request, request_for};
+use crate::site::{JOB, Site, builder, clouds, is_refused, patient, request, request_for};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(86_400);

@@ -12,10 +12,10 @@ use std::{
 
 use cerrojo::spi::{Backend, Lease};
 use cerrojo_testbed::Cloud;
-use cerrojo_tests::Outcome;
+use cerrojo_tests::{Outcome, granted};
 use libtest_mimic::Trial;
 
-use crate::site::{Servers, Site, granted, on, patient, request};
+use crate::site::{Servers, Site, on, patient, request};
 
 pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     on!(servers, [Cloud::S3], no_request_is_lost_on_the_connection_of_a_refused_write).collect()

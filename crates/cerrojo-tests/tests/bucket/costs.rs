@@ -5,11 +5,11 @@ use cerrojo::{
     spi::{Backend, Inspect, Lease, Request},
 };
 use cerrojo_testbed::Cloud;
-use cerrojo_tests::{Outcome, millis, ttl, until};
+use cerrojo_tests::{Outcome, granted, millis, ttl, until};
 use futures_util::future::join_all;
 use libtest_mimic::Trial;
 
-use crate::site::{JOB, Servers, Site, builder, grant, granted, is_refused, on, patient, request};
+use crate::site::{JOB, Servers, Site, builder, grant, is_refused, on, patient, request};
 
 pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     let each = on!(servers, Cloud::ALL, each_operation_makes_the_requests_that_the_page_lists);

@@ -7,12 +7,12 @@ use cerrojo::{
 };
 use cerrojo_testbed::{BucketServer, Cloud, Fault};
 use cerrojo_tests::{
-    LONG, Outcome, check_error, eventually, goes_on, kind, millis, test, ttl, until,
+    LONG, Outcome, check_error, eventually, goes_on, granted, kind, millis, test, ttl, until,
 };
 use futures_util::future::try_join_all;
 use libtest_mimic::Trial;
 
-use crate::site::{JOB, Servers, Site, builder, granted, is_refused, on, request, request_for};
+use crate::site::{JOB, Servers, Site, builder, is_refused, on, request, request_for};
 
 pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {
     let all = on!(

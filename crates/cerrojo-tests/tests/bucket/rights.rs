@@ -8,10 +8,10 @@ use cerrojo::{
     spi::{Inspect, Lease},
 };
 use cerrojo_testbed::{Cloud, Request};
-use cerrojo_tests::{Outcome, check_error, ttl, until};
+use cerrojo_tests::{Outcome, check_error, granted, ttl, until};
 use libtest_mimic::Trial;
 
-use crate::site::{JOB, Servers, Site, grant, granted, on, patient, request, request_for};
+use crate::site::{JOB, Servers, Site, grant, on, patient, request, request_for};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/backends/bucket.md");
 

@@ -16,13 +16,13 @@ use cerrojo::{
     spi::{Backend, Inspect, Lease},
 };
 use cerrojo_testbed::{Cloud, Fault, HttpServer, Port, Response};
-use cerrojo_tests::{Outcome, check_error, connected, kind, millis, test, ttl, until};
+use cerrojo_tests::{Outcome, check_error, connected, granted, kind, millis, test, ttl, until};
 use futures_util::future::try_join_all;
 use libtest_mimic::Trial;
 use object_store::memory::InMemory;
 
 use crate::site::{
-    JOB, Servers, Site, builder, grant, granted, is_refused, on, patient, request, request_for,
+    JOB, Servers, Site, builder, grant, is_refused, on, patient, request, request_for,
 };
 
 pub(crate) fn tests(servers: &Servers) -> Vec<Trial> {

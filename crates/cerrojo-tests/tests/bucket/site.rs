@@ -7,7 +7,7 @@ use std::sync::{
 
 use cerrojo::{
     Locker, StoreId, Ttl,
-    backend::bucket::{Bucket, BucketLease, Builder},
+    backend::bucket::{Bucket, Builder},
     fence::{PresentedGrant, object::FencedObject},
     spi::{Acquired, Backend, Request},
 };
@@ -155,13 +155,6 @@ pub(crate) fn request() -> Request {
 
 pub(crate) fn request_for(ttl: Ttl) -> Request {
     Request::new(JOB.parse().unwrap(), ttl)
-}
-
-pub(crate) async fn granted(client: &Bucket, request: &Request) -> Outcome<BucketLease> {
-    match client.acquire(request).await? {
-        Acquired::Granted(lease) => Ok(lease),
-        Acquired::Refused(refusal) => Err(format!("refused: {refusal:?}").into()),
-    }
 }
 
 pub(crate) async fn is_refused(client: &Bucket) -> Outcome<bool> {

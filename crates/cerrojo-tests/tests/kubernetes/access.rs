@@ -5,13 +5,13 @@ use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 use cerrojo::{ErrorKind, Result, UtcTime, backend::kubernetes::Kubernetes, spi::Lease};
 use cerrojo_testbed::KubeCluster;
-use cerrojo_tests::{Outcome, check_error, connected, until};
+use cerrojo_tests::{Outcome, check_error, connected, granted, until};
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 
-use crate::site::{Cluster, Site, granted, on, request};
+use crate::site::{Cluster, Site, on, request};
 
 pub(crate) fn tests() -> Vec<Trial> {
     on!(

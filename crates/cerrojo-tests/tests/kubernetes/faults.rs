@@ -7,13 +7,13 @@ use cerrojo::{
     spi::{Backend, Lease, Request},
 };
 use cerrojo_tests::{
-    LONG, Outcome, check_error, eventually, goes_on, is_lost, let_go, soon, ttl, until,
+    LONG, Outcome, check_error, eventually, goes_on, granted, is_lost, let_go, soon, ttl, until,
 };
 use libtest_mimic::Trial;
 use serde_json::Value;
 use tokio::task::block_in_place;
 
-use crate::site::{JOB, Site, granted, on, open, request};
+use crate::site::{JOB, Site, on, open, request};
 
 pub(crate) fn tests() -> Vec<Trial> {
     on!(

@@ -4,11 +4,11 @@ use cerrojo::{
     Break, ErrorKind, Identity, Locker, Once, Share,
     spi::{Acquired, Backend, Inspect, Lease, Request},
 };
-use cerrojo_tests::{LONG, Outcome, check_error, eventually, kind, ttl, until};
+use cerrojo_tests::{LONG, Outcome, check_error, eventually, granted, kind, ttl, until};
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::site::{Cluster, JOB, Site, granted, is_refused, on, request, request_for};
+use crate::site::{Cluster, JOB, Site, is_refused, on, request, request_for};
 
 pub(crate) fn tests() -> Vec<Trial> {
     on!(
@@ -198,7 +198,10 @@ async fn a_copy_is_another_store_with_tokens_of_its_own(site: Site) -> Outcome {
 async fn a_break_reaches_a_holder_of_the_store_before(site: Site) -> Outcome {
     let mut lease = granted(&site.direct().await?, &request()).await?;
     site.ask("DELETE", "cerrojo-store", &Value::Null)?;
-    assert!(site.direct().await?.break_lock(&JOB.parse()?, Break::AtExpiry).await?.is_some());
+    let (new, name) = (site.direct().await?, JOB.parse()?);
+    assert_eq!(new.break_holder(&name, "00000000", Break::AtExpiry).await?, None);
+    lease.renew().await?;
+    assert!(new.break_lock(&name, Break::AtExpiry).await?.is_some());
     assert_eq!(kind(lease.renew().await), Some(ErrorKind::Corrupt));
     Ok(())
 }

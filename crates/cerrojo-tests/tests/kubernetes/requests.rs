@@ -10,12 +10,12 @@ use cerrojo::{
     spi::{Backend, Inspect, Lease},
 };
 use cerrojo_testbed::Fault;
-use cerrojo_tests::{LONG, Outcome, check_error, eventually, kind, ttl, until};
+use cerrojo_tests::{LONG, Outcome, check_error, eventually, granted, kind, ttl, until};
 use futures_util::future::try_join_all;
 use libtest_mimic::Trial;
 use serde_json::Value;
 
-use crate::site::{Cluster, JOB, Site, account_with, granted, is_refused, on, open, request};
+use crate::site::{Cluster, JOB, Site, account_with, is_refused, on, open, request};
 
 pub(crate) fn tests() -> Vec<Trial> {
     on!(

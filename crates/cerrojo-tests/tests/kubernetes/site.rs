@@ -8,7 +8,7 @@ use std::{
 
 use cerrojo::{
     Locker, Result, Ttl,
-    backend::kubernetes::{Kubernetes, KubernetesLease},
+    backend::kubernetes::Kubernetes,
     spi::{Acquired, Backend, Request},
 };
 use cerrojo_testbed::{KubeCluster, KubeUser, Relay, Shared, need};
@@ -185,13 +185,6 @@ pub(crate) fn request() -> Request {
 
 pub(crate) fn request_for(ttl: Ttl) -> Request {
     Request::new(JOB.parse().unwrap(), ttl)
-}
-
-pub(crate) async fn granted(client: &Kubernetes, request: &Request) -> Outcome<KubernetesLease> {
-    match client.acquire(request).await? {
-        Acquired::Granted(lease) => Ok(lease),
-        Acquired::Refused(refusal) => Err(format!("refused: {refusal:?}").into()),
-    }
 }
 
 pub(crate) async fn is_refused(client: &Kubernetes) -> Outcome<bool> {

@@ -10,14 +10,15 @@ use std::{
 
 use cerrojo::{
     FencedGuard, Instant, LeaseState,
-    backend::postgres::{Postgres, PostgresLease},
+    backend::postgres::Postgres,
     clock,
-    spi::{Acquired, Backend, Lease, Request},
+    spi::{Backend, Lease, Request},
 };
 use cerrojo_testbed::{Direction, Proxy};
 use cerrojo_tests::{
     LONG, Outcome,
     child::cpu_ticks,
+    granted,
     queue::{QueueSite, TICK, queued},
     soon, ttl, until,
     waiter::{NAME, Waiter},
@@ -267,13 +268,6 @@ pub(crate) async fn sixty_four_readers_of_one_name_make_few_transactions(site: S
     let (calls, requests) = (site.calls("sharing").await?, 2 * 64 * 10);
     assert!(calls > 0 && calls < requests / 4, "{calls} calls for {requests} requests");
     Ok(())
-}
-
-async fn granted(store: &Postgres, request: &Request) -> Outcome<PostgresLease> {
-    match store.acquire(request).await? {
-        Acquired::Granted(lease) => Ok(lease),
-        Acquired::Refused(refusal) => Err(format!("{refusal:?}").into()),
-    }
 }
 
 /// Each is sent before the answer to the one before it has come.

@@ -2,16 +2,16 @@
 
 use cerrojo::{
     ErrorKind, LeaseState, OwnerId, clock,
-    spi::{Break, Lease, Request},
+    spi::{Backend, Break, Lease, Request},
 };
 use cerrojo_testbed::{Direction, Process, Proxy, Reply};
 use cerrojo_tests::{
     LONG, Outcome, eventually,
     faults::{
         FaultSite,
-        overtaken::{SLOW_LIMIT, Two, granted},
+        overtaken::{SLOW_LIMIT, Two},
     },
-    goes_on, kind, millis, test, ttl,
+    goes_on, granted, kind, millis, test, ttl,
 };
 use futures_util::future::join_all;
 use libtest_mimic::{Failed, Trial};
@@ -147,7 +147,7 @@ async fn grant() -> Outcome {
     let two = Two::meet(Site::start()?).await?;
     let slow = two.site.by_proxy(SLOW_LIMIT).await?;
     let request = Request::new("a".parse()?, ttl(2_000));
-    two.is_late(granted(&slow, &request)).await?;
+    two.is_late(slow.acquire(&request)).await?;
     let direct = two.site.past_proxy().await?;
     granted(&direct, &request).await?;
     two.overtake(request.owner()).await
@@ -158,7 +158,7 @@ async fn regrant() -> Outcome {
     let two = Two::meet(Site::start()?).await?;
     let slow = two.site.by_proxy(SLOW_LIMIT).await?;
     let request = Request::new("a".parse()?, ttl(60_000));
-    two.is_late(granted(&slow, &request)).await?;
+    two.is_late(slow.acquire(&request)).await?;
     let direct = two.site.past_proxy().await?;
     let mut broken = granted(&direct, &request).await?;
     broken.renew().await?;

@@ -11,9 +11,8 @@ use cerrojo::{
 };
 use cerrojo_testbed::Direction;
 use cerrojo_tests::{
-    LONG, Outcome, eventually,
-    faults::overtaken::{HOUR_MS, granted},
-    kind, millis, runtime, test, ttl,
+    LONG, Outcome, eventually, faults::overtaken::HOUR_MS, granted, kind, millis, runtime, test,
+    ttl,
 };
 use libtest_mimic::Trial;
 use tokio::task::JoinHandle;

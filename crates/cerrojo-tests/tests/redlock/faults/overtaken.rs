@@ -8,9 +8,9 @@ use cerrojo_tests::{
     LONG, Outcome, eventually,
     faults::{
         FaultSite,
-        overtaken::{HOUR_MS, Two, granted},
+        overtaken::{HOUR_MS, Two},
     },
-    kind, millis, test, ttl,
+    granted, kind, millis, test, ttl,
 };
 use libtest_mimic::Trial;
 
