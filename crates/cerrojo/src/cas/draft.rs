@@ -166,20 +166,19 @@ impl<'a> Draft<'a> {
         Decision::write_if(self.queue.is_changed() && !self.is_outrun, turn)
     }
 
-    /// If an exclusive holder's renewal is overdue: until when no request joins the queue.
+    /// If the only holder's renewal is overdue: until when no request joins the queue.
     ///
     /// A renewal needs a whole round trip in which nobody else writes. Requests that join and leave could deny a far holder that.
-    /// Readers get no such time: theirs could follow each other without end, and so starve a writer.
+    /// Several holders get no such time: theirs could follow each other without end, and so starve a writer.
     fn quiet_until(&self) -> Option<Instant> {
-        let end_of_quiet = |holder: &Holder| {
-            let (ttl, left) = (holder.term.ttl(), self.left_of(&holder.term));
-            let overdue_for = ttl.saturating_sub(left).checked_sub(ttl * 4 / 10)?;
-            let rest = (ttl * 3 / 10).min(QUIET_MAX).saturating_sub(overdue_for);
-            // By the store's clock, the rest stays the same for a second.
-            (!rest.is_zero() && !holder.closing)
-                .then(|| self.now + rest.max(Duration::from_millis(500)))
+        let [holder @ Holder { closing: false, .. }] = &self.record.holders[..] else {
+            return None;
         };
-        self.record.holders.iter().find(|holder| holder.share.is_exclusive()).and_then(end_of_quiet)
+        let (ttl, left) = (holder.term.ttl(), self.left_of(&holder.term));
+        let overdue_for = ttl.saturating_sub(left).checked_sub(ttl * 4 / 10)?;
+        let rest = (ttl * 3 / 10).min(QUIET_MAX).saturating_sub(overdue_for);
+        // By the store's clock, the rest stays the same for a second.
+        (!rest.is_zero()).then(|| self.now + rest.max(Duration::from_millis(500)))
     }
 
     /// Removes the waiters that have ignored a call, but never the asker. Returns how many of them had a place.

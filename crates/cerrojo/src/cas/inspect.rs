@@ -144,7 +144,9 @@ impl<R: Records> Store<R> {
             }
             let is_changed = match when {
                 // The holders of another store count as broken already, but learn of that only by a write.
-                Break::AtExpiry => draft.close(victims) || draft.is_of_another_store(),
+                Break::AtExpiry => {
+                    draft.close(victims) || !victims.is_empty() && draft.is_of_another_store()
+                }
                 Break::Now => {
                     let released = victims.iter().map(|victim| draft.release(*victim));
                     released.filter(|decision| matches!(decision, Decision::Write(_))).count() > 0

@@ -63,11 +63,11 @@ impl Records for Table {
     }
 
     async fn delete(&self, _: Key<'_>, _: &u64) -> Answer<()> {
-        unimplemented!("no test prunes")
+        Err(RequestError::invalid("this table deletes nothing"))
     }
 
     async fn list(&self, _: Kind, _: Option<&LockName>) -> Answer<Page> {
-        unimplemented!("no test lists")
+        Err(RequestError::invalid("this table lists nothing"))
     }
 
     async fn changed(&self, name: &LockName, seen: &u64) -> Option<Look<u64>> {
@@ -339,14 +339,16 @@ async fn a_crowd_that_joins_leaves_a_holder_enough_of_one_write_a_second() {
 // Proves: short-outage
 #[tokio::test(start_paused = true)]
 async fn a_far_holder_keeps_its_lock_while_near_waiters_come_and_go() {
-    for one_way_ms in (300..=600).step_by(25) {
+    for (one_way_ms, is_reader) in (300..=600).step_by(25).flat_map(|ms| [(ms, false), (ms, true)])
+    {
         let table = Table::new();
         let far = Table(table.0.clone(), Duration::from_millis(one_way_ms));
         let locks = Locker::new(far.client().await);
-        let guard = locks.acquire(name()).wait(SECOND * 60).await.unwrap();
+        let acquire = locks.acquire(name()).wait(SECOND * 60);
+        let guard = if is_reader { acquire.shared() } else { acquire }.await.unwrap();
         let waiters = table.start_impatient_waiters();
         pass(120).await;
-        assert_ne!(guard.state(), LeaseState::Lost, "{one_way_ms} ms");
+        assert_ne!(guard.state(), LeaseState::Lost, "{one_way_ms} ms, {}", guard.share());
         waiters.abort();
     }
 }
