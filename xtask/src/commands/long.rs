@@ -48,7 +48,8 @@ const ON_MINIO: &str = "[variants] s3::";
 const ON_SEAWEEDFS: &str = "[variants] s3+seaweedfs::";
 const ON_OTHER_BUCKETS: &[&str] = &["[variants]", "--skip", ON_MINIO, "--skip", ON_SEAWEEDFS];
 const KUBERNETES: &[&str] = &["cerrojo-tests/kubernetes"];
-const OTHER_VARIANTS: &[&str] = &["cerrojo-tests/postgres", "cerrojo-cli/serve_store"];
+const OTHER_VARIANTS: &[&str] =
+    &["cerrojo-tests/postgres", "cerrojo-tests/local", "cerrojo-cli/serve_store"];
 const OTHER_STORES: &[&str] =
     &["cerrojo-tests/bucket", "cerrojo-tests/postgres", "cerrojo-tests/local"];
 const FENCES: &[&str] =
