@@ -142,11 +142,12 @@ impl<R: Records> Store<R> {
             if when == Break::AtExpiry && first.as_ref().is_some_and(|it| it.token.is_none()) {
                 return Decision::Leave(false);
             }
+            if victims.is_empty() {
+                return Decision::Leave(true);
+            }
             let is_changed = match when {
                 // The holders of another store count as broken already, but learn of that only by a write.
-                Break::AtExpiry => {
-                    draft.close(victims) || !victims.is_empty() && draft.is_of_another_store()
-                }
+                Break::AtExpiry => draft.close(victims) || draft.is_of_another_store(),
                 Break::Now => {
                     let released = victims.iter().map(|victim| draft.release(*victim));
                     released.filter(|decision| matches!(decision, Decision::Write(_))).count() > 0

@@ -368,6 +368,18 @@ async fn a_renewal_finds_the_write_of_the_one_before() {
     assert_eq!(table.writes() - writes, 2);
 }
 
+/// A write would tell the holders of an earlier store that it was replaced, and so end their leases.
+// Proves: breaking
+#[tokio::test(start_paused = true)]
+async fn a_break_of_an_unknown_holder_writes_nothing() {
+    let table = Table::new();
+    table.ask(&request(Share::Shared, 1)).await.unwrap();
+    pass(60).await;
+    let (client, writes) = (table.client().await, table.writes());
+    assert_eq!(client.break_holder(&name(), "unknown", Break::AtExpiry).await.unwrap(), None);
+    assert_eq!(table.writes(), writes);
+}
+
 // Proves: share-order
 #[tokio::test(start_paused = true)]
 async fn readers_that_never_renew_do_not_keep_a_writer_out_of_the_queue() {
