@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    LockName, OwnerId,
+    LockName, OwnerId, Ttl,
     net::request::Patience,
     spi::{CALL_LIMIT, PLACE_KEPT},
 };
@@ -18,10 +18,11 @@ pub struct Settings {
     pub kind: &'static str,
     /// Names the store in messages. It must have no secret.
     pub url: String,
-    /// A waiter's longest pause between two reads: from 5 ms to 1 hour. Default: a sixth of the holder's TTL, at most 5 s.
+    /// A waiter's longest pause between two reads: from 5 ms to 1 hour. Default: a sixth of the holder's TTL or of its own,
+    /// whichever is shorter, and at most 5 s.
     pub poll: Option<Duration>,
     /// The time in which a waiter sees a change and writes, if the store [tells of changes](super::Records::changed). A waiter that
-    /// takes longer when its turn comes loses its place. Default: the longest pause with its jitter and 0.5 s more, from 2 s to 7 s.
+    /// takes longer when its turn comes loses its place. Default: the longest pause with its jitter and 1.5 s more, from 2 s to 7 s.
     pub answer_limit: Option<Duration>,
     /// A lock's record that is longer than this takes no further holder or waiter. Let the store allow a quarter more. Default: no limit.
     pub text_bytes_max: usize,
@@ -80,14 +81,16 @@ impl Settings {
         Patience::of(self.call_limit)
     }
 
-    /// A waiter's longest pause, before jitter.
-    pub(super) fn longest_pause(&self, holders_ttl: Duration) -> Duration {
-        self.poll.unwrap_or((holders_ttl / 6).min(Duration::from_secs(5)))
+    /// A waiter's longest pause, before jitter. Its own TTL counts too, since its answer limit must hold behind any holder.
+    pub(super) fn longest_pause(&self, own: Ttl, holders_ttl: Duration) -> Duration {
+        let ttl = holders_ttl.min(own.get().max(Duration::from_secs(2)));
+        self.poll.unwrap_or((ttl / 6).min(Duration::from_secs(5)))
     }
 
-    /// A dead waiter delays others by this time, so a longer pause between polls does not lengthen it.
-    pub(super) fn answer_limit(&self) -> Duration {
-        let by_polls = self.longest_pause(Duration::MAX) * 13 / 10 + Duration::from_millis(500);
+    /// A dead waiter delays others by this time, so a long pause between polls does not lengthen it.
+    pub(super) fn answer_limit(&self, own: Ttl) -> Duration {
+        let pause = self.longest_pause(own, Duration::MAX);
+        let by_polls = pause * 13 / 10 + Duration::from_millis(1_500);
         self.answer_limit.unwrap_or(by_polls.min(Duration::from_secs(7))).max(PLACE_KEPT)
     }
 
@@ -100,8 +103,8 @@ impl Settings {
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
-        let poll = self.longest_pause(Duration::MAX);
-        if !(Duration::from_millis(5)..=Duration::from_secs(3_600)).contains(&poll) {
+        let allowed = Duration::from_millis(5)..=Duration::from_secs(3_600);
+        if let Some(poll) = self.poll.filter(|poll| !allowed.contains(poll)) {
             return Err(format!(
                 "the pause between polls must be from 5 ms to 1 hour, not {poll:?}"
             ));

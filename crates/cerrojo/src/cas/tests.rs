@@ -23,7 +23,9 @@ struct State {
     /// The text, the version and the time of the store's record, and of the one lock's.
     rows: BTreeMap<bool, (String, u64, u64)>,
     writes: u64,
-    /// As Google has it. Such a store tells of no changes.
+    /// It tells of no changes.
+    is_bucket: bool,
+    /// As Google has it.
     takes_one_write_a_second: bool,
     written_at: Option<Instant>,
 }
@@ -72,8 +74,7 @@ impl Records for Table {
 
     async fn changed(&self, name: &LockName, seen: &u64) -> Option<Look<u64>> {
         let has_changed = |state: &State| {
-            !state.takes_one_write_a_second
-                && state.rows.get(&false).is_some_and(|row| row.1 > *seen)
+            !state.is_bucket && state.rows.get(&false).is_some_and(|row| row.1 > *seen)
         };
         drop(self.0.subscribe().wait_for(has_changed).await);
         self.read(Key::Of(Kind::Lock, name)).await.ok()
@@ -120,7 +121,7 @@ impl Table {
     /// A new process, with the settings of a bucket or of Kubernetes.
     async fn client(&self) -> Engine<Self> {
         let mut settings = Settings::new("table", "table:");
-        if !self.0.borrow().takes_one_write_a_second {
+        if !self.0.borrow().is_bucket {
             (settings.poll, settings.answer_limit) = (Some(SECOND * 10), Some(SECOND * 2));
         }
         Engine::init(self.clone(), settings).await.unwrap()
@@ -138,7 +139,11 @@ impl Table {
     }
 
     async fn waiter(&self, share: Share) -> Waiter {
-        let (table, request) = (self.clone(), request(share, HOUR_SECS).with_wait(Wait::Forever));
+        self.waiter_for(request(share, HOUR_SECS)).await
+    }
+
+    async fn waiter_for(&self, request: Request) -> Waiter {
+        let (table, request) = (self.clone(), request.with_wait(Wait::Forever));
         let waiter = tokio::spawn(async move { table.ask(&request).await.unwrap() });
         clock::sleep(Duration::from_millis(1)).await;
         waiter
@@ -197,6 +202,22 @@ async fn fifty_dead_waiters_delay_the_next_as_long_as_three() {
         let (_held, secs) = entry(first).await;
         assert!((2..=most_secs).contains(&secs) && !second.is_finished(), "{dead} dead: {secs} s");
     }
+}
+
+/// The second waiter has a short TTL too, so it has to poll in time for its turn, whatever the holder's TTL is.
+// Proves: dead-waiters, arrival-order
+#[tokio::test(start_paused = true)]
+async fn a_dead_waiter_with_a_short_ttl_is_soon_evicted_from_a_bucket() {
+    let table = Table::new();
+    table.0.send_modify(|state| state.is_bucket = true);
+    let mut lease = table.hold(Share::Exclusive).await;
+    table.waiter_for(request(Share::Exclusive, 2)).await.abort();
+    let first = table.waiter_for(request(Share::Exclusive, 2)).await;
+    let second = table.waiter_for(request(Share::Exclusive, 2)).await;
+    pass(60).await;
+    lease.release().await.unwrap();
+    let (_held, secs) = entry(first).await;
+    assert!(secs <= 2 && !second.is_finished(), "{secs} s");
 }
 
 // Proves: dead-waiters, share-order
@@ -324,7 +345,7 @@ async fn a_kept_place_goes_to_the_owners_next_request_without_a_write() {
 async fn a_crowd_that_joins_leaves_a_holder_enough_of_one_write_a_second() {
     let table = Table::new();
     let _held = table.hold(Share::Exclusive).await;
-    table.0.send_modify(|state| state.takes_one_write_a_second = true);
+    table.0.send_modify(|state| (state.is_bucket, state.takes_one_write_a_second) = (true, true));
     for _ in 0..20 {
         table.waiter(Share::Exclusive).await;
     }

@@ -107,7 +107,7 @@ struct Waiter<'a, R: Records> {
 
 impl<R: Records> Waiter<'_, R> {
     fn stay(&self, is_last: bool) -> Stay {
-        let answer_limit = self.store.settings.answer_limit();
+        let answer_limit = self.store.settings.answer_limit(self.request.ttl());
         let may_join = self.store.settings.has_queue() && Instant::now() >= self.joins_from;
         match is_last {
             true => Stay::No,
@@ -124,7 +124,8 @@ impl<R: Records> Waiter<'_, R> {
         if std::mem::replace(&mut self.place, blocked.place) > blocked.place {
             self.pause = Duration::ZERO;
         }
-        self.pause = next_pause(self.pause, settings.longest_pause(blocked.ttl));
+        self.pause =
+            next_pause(self.pause, settings.longest_pause(self.request.ttl(), blocked.ttl));
         let stagger = STAGGER.saturating_mul(blocked.place.try_into().unwrap_or(u32::MAX));
         let poll_at = now + with_jitter(self.pause);
         let due = blocked.acts_at.map_or(poll_at, |at| poll_at.min(at + stagger.min(STAGGER_MAX)));
