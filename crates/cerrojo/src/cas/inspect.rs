@@ -186,10 +186,10 @@ impl<R: Records> Store<R> {
         let (mut names, can_delete, mut count) = (self.names(Kind::Lock, None), OnceCell::new(), 0);
         let prune_one = async |listed: Listed| {
             let delete = || self.delete(&listed.name, now, &can_delete);
-            Result::<bool>::Ok(
-                may_clear(&listed) && self.clear(&listed.name).await?
-                    || may_delete(&listed) && self.repeat(delete).await?,
-            )
+            let is_cleared = may_clear(&listed) && self.clear(&listed.name).await?;
+            let is_due =
+                if is_cleared { self.settings.prune_after.is_zero() } else { may_delete(&listed) };
+            Result::<bool>::Ok(is_due && self.repeat(delete).await? || is_cleared)
         };
         while !names.has_ended() && Instant::now() < end {
             let batch = names.next(BATCH, |listed| may_clear(listed) || may_delete(listed)).await?;

@@ -18,8 +18,8 @@ pub struct Settings {
     pub kind: &'static str,
     /// Names the store in messages. It must have no secret.
     pub url: String,
-    /// A waiter's longest pause between two reads: from 5 ms to 1 hour. Default: a sixth of the holder's TTL or of its own,
-    /// whichever is shorter, and at most 5 s.
+    /// A waiter's longest pause between two reads: from 5 ms to 1 hour. Default: a sixth of the holder's TTL, at most 5 s. Its own TTL
+    /// counts instead if that is shorter, but as no less than 2 s.
     pub poll: Option<Duration>,
     /// The time in which a waiter sees a change and writes, if the store [tells of changes](super::Records::changed). A waiter that
     /// takes longer when its turn comes loses its place. Default: the longest pause with its jitter and 1.5 s more, from 2 s to 7 s.

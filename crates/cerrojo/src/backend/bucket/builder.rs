@@ -87,8 +87,8 @@ impl Builder {
         Self { variables: Some(Variables::of(pairs)), ..self }
     }
 
-    /// The longest pause between a waiter's looks: from 5 ms to 1 hour. By default it is a sixth of the holder's TTL or of the waiter's own,
-    /// whichever is shorter, and at most 5 s.
+    /// The longest pause between a waiter's looks: from 5 ms to 1 hour. By default it is a sixth of the holder's TTL, and at most 5 s.
+    /// The waiter's own TTL counts instead if that is shorter, but as no less than 2 s.
     pub fn poll(self, longest: Duration) -> Self {
         Self { poll: Some(longest), ..self }
     }
