@@ -67,7 +67,7 @@ fn main() -> ExitCode {
             // The shares are tested here too, so that no server is started twice.
             shares::beside(&world, &old, &name);
             jobs::beside(&world, &old, &name);
-            if name == "bucket" {
+            if name == "bucket" && !old.has_queue_in_buckets {
                 queue::beside(&world, &old.program);
             }
             Ok(())
@@ -109,6 +109,7 @@ struct Release {
     has_server: bool,
     /// Jobs that run once. The program of today's packages is tested here too.
     has_jobs: bool,
+    has_queue_in_buckets: bool,
 }
 
 impl Release {
@@ -125,6 +126,8 @@ impl Release {
             has_buckets: run(&["store", "init"]).status.success(),
             has_server: run(&["serve", "--help"]).status.success(),
             has_jobs: run(&["jobs", "--help"]).status.success(),
+            has_queue_in_buckets: String::from_utf8_lossy(&run(&["--json", "show", "x"]).stdout)
+                .contains("waiting"),
             program,
         };
         // These features came in one release. A probe that fails for another reason must not leave tests out.
