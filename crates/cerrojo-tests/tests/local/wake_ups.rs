@@ -26,6 +26,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("a_waiter_whose_wake_ups_are_all_lost_gets_the_lock", all_lost),
         test("a_waiter_stays_in_the_queue_while_its_process_gets_other_messages", never_quiet),
         test("a_stopped_waiter_is_passed_while_the_next_process_gets_other_messages", stopped),
+        // Proves: arrival-order
         test("a_place_that_is_kept_again_lasts_from_the_second_time", kept_again),
     ]
 }
@@ -126,7 +127,6 @@ async fn never_quiet() -> Outcome {
 }
 
 /// A server does this for a client that waits by short requests.
-// Proves: arrival-order
 async fn kept_again() -> Outcome {
     let site = Site::start().await?;
     let (store, owner) = (Local::connect(store_in(site.place.path())).await?, OwnerId::random());
