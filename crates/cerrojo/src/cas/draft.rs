@@ -77,6 +77,8 @@ pub(super) struct Blocked {
     pub(super) ttl: Duration,
     /// The [number](View::number) of the version that has blocked it.
     pub(super) seen: u64,
+    /// The token of the latest grant.
+    pub(super) token: Option<NonZeroU64>,
 }
 
 impl Blocked {
@@ -223,6 +225,7 @@ impl<'a> Draft<'a> {
             acts_at: ends.chain(self.queue.next_duty(held, asker)).chain(joins_at).min(),
             ttl: holders().map(|holder| holder.term.ttl()).min().unwrap_or(asked.get()),
             seen: self.view.number,
+            token: self.record.token,
         }
     }
 

@@ -187,8 +187,11 @@ impl<R: Records> Store<R> {
         let prune_one = async |listed: Listed| {
             let delete = || self.delete(&listed.name, now, &can_delete);
             let is_cleared = may_clear(&listed) && self.clear(&listed.name).await?;
-            let is_due =
-                if is_cleared { self.settings.prune_after.is_zero() } else { may_delete(&listed) };
+            // On a slow link, two more round trips would overrun the call's time limit. The next prune deletes it.
+            let is_due = match is_cleared {
+                true => self.settings.prune_after.is_zero() && Instant::now() < end,
+                false => may_delete(&listed),
+            };
             Result::<bool>::Ok(is_due && self.repeat(delete).await? || is_cleared)
         };
         while !names.has_ended() && Instant::now() < end {

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle};
 
 use super::{
-    Answer, Cause, Content, Engine, EngineLease, Key, Kind, Look, Page, Records, RequestError,
-    Settings,
+    Answer, Cause, Content, Engine, EngineLease, Key, Kind, Listed, Look, Page, Records,
+    RequestError, Settings,
 };
 use crate::{
     Break, LeaseState, LockName, Locker, Share, Ttl, Wait,
@@ -64,12 +64,17 @@ impl Records for Table {
         answer
     }
 
-    async fn delete(&self, _: Key<'_>, _: &u64) -> Answer<()> {
-        Err(RequestError::invalid("this table deletes nothing"))
+    async fn delete(&self, _: Key<'_>, old: &u64) -> Answer<()> {
+        clock::sleep(self.1).await;
+        self.0.send_modify(|state| state.rows.retain(|_, row| row.1 != *old));
+        clock::sleep(self.1).await;
+        Ok(())
     }
 
-    async fn list(&self, _: Kind, _: Option<&LockName>) -> Answer<Page> {
-        Err(RequestError::invalid("this table lists nothing"))
+    async fn list(&self, kind: Kind, _: Option<&LockName>) -> Answer<Page> {
+        clock::sleep(self.1 * 2).await;
+        let has_lock = kind == Kind::Lock && self.has_lock();
+        Ok(Page { listed: Vec::from_iter(has_lock.then(|| Listed::new(name()))), is_last: true })
     }
 
     async fn changed(&self, name: &LockName, seen: &u64) -> Option<Look<u64>> {
@@ -123,6 +128,7 @@ impl Table {
         let mut settings = Settings::new("table", "table:");
         if !self.0.borrow().is_bucket {
             (settings.poll, settings.answer_limit) = (Some(SECOND * 10), Some(SECOND * 2));
+            settings.prune_after = Duration::ZERO;
         }
         Engine::init(self.clone(), settings).await.unwrap()
     }
@@ -157,6 +163,10 @@ impl Table {
 
     async fn queue_length(&self) -> usize {
         self.client().await.waiters(&name()).await.unwrap().len()
+    }
+
+    fn has_lock(&self) -> bool {
+        self.0.borrow().rows.contains_key(&false)
     }
 
     fn writes(&self) -> u64 {
@@ -354,6 +364,41 @@ async fn a_crowd_that_joins_leaves_a_holder_enough_of_one_write_a_second() {
     pass(600).await;
     // One may have missed a call just now.
     assert!(table.queue_length().await >= 18);
+}
+
+// Proves: arrival-order
+#[tokio::test(start_paused = true)]
+async fn waiters_that_were_throttled_for_long_join_once_the_lock_has_changed_hands() {
+    let table = Table(watch::Sender::default(), Duration::from_millis(1));
+    let mut lease = table.hold(Share::Exclusive).await;
+    table.0.send_modify(|state| {
+        (state.is_bucket, state.takes_one_write_a_second) = (true, true);
+        // It refuses every write until then.
+        state.written_at = Some(Instant::now() + SECOND * 900);
+    });
+    for _ in 0..10 {
+        table.waiter(Share::Exclusive).await;
+    }
+    pass(600).await;
+    table.0.send_modify(|state| state.takes_one_write_a_second = false);
+    lease.release().await.unwrap();
+    // It is refused if one of the waiters was faster.
+    let held = table.ask(&request(Share::Exclusive, HOUR_SECS)).await;
+    // One poll shows the grant, and the next one joins.
+    pass(14).await;
+    assert_eq!(table.queue_length().await, 9 + usize::from(held.is_some()));
+}
+
+// Proves: time-limits
+#[tokio::test(start_paused = true)]
+async fn a_far_prune_leaves_a_deletion_to_the_next_one_and_answers_in_time() {
+    let table = Table::new();
+    drop(table.ask(&request(Share::Exclusive, 1)).await.unwrap());
+    pass(60).await;
+    let far = Locker::new(Table(table.0.clone(), Duration::from_millis(450)).client().await);
+    for has_lock in [true, false] {
+        assert_eq!((far.prune().await.unwrap(), table.has_lock()), (1, has_lock));
+    }
 }
 
 /// The holder needs a whole round trip without another write.

@@ -1,6 +1,6 @@
 //! A request's way to its grant: when it looks at the record again, and how it leaves. `queue.rs` has the rules of the queue.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{num::NonZeroU64, pin::pin, sync::Arc, time::Duration};
 
 use super::{
     change::Call,
@@ -43,6 +43,7 @@ pub(super) async fn acquire<R: Records>(
         place: usize::MAX,
         joins: Backoff::default(),
         joins_from: Instant::now(),
+        token: None,
     };
     let (mut call, mut last) = (Call::of_newcomer(Instant::now()), None::<Blocked>);
     while !(request.keeps_place() || request.is_cancelled() && last.is_some()) {
@@ -82,9 +83,7 @@ pub(super) async fn acquire<R: Records>(
             }
             Turn::Blocked(blocked) => last.insert(*blocked),
         };
-        if is_throttled {
-            waiter.joins_from = Instant::now() + waiter.joins.next(JOIN_PAUSES);
-        }
+        waiter.plan_join(blocked, is_throttled);
         // The terms that the write has started are known only now.
         call = if has_written { Call::from_memory() } else { waiter.wait(blocked, freed).await };
     }
@@ -103,6 +102,8 @@ struct Waiter<'a, R: Records> {
     place: usize,
     joins: Backoff,
     joins_from: Instant,
+    /// The token of the latest grant at the last look.
+    token: Option<NonZeroU64>,
 }
 
 impl<R: Records> Waiter<'_, R> {
@@ -112,6 +113,17 @@ impl<R: Records> Waiter<'_, R> {
         match is_last {
             true => Stay::No,
             false => Stay::Yes { answer_limit, may_join },
+        }
+    }
+
+    /// A new grant shows that holders get their writes, so the pauses start anew. Otherwise the request that has waited longest would
+    /// have the worst chance to join.
+    fn plan_join(&mut self, blocked: &Blocked, is_throttled: bool) {
+        if std::mem::replace(&mut self.token, blocked.token) != blocked.token {
+            (self.joins, self.joins_from) = (Backoff::default(), Instant::now());
+        }
+        if is_throttled {
+            self.joins_from = Instant::now() + self.joins.next(JOIN_PAUSES);
         }
     }
 
