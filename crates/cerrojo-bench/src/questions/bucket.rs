@@ -158,8 +158,9 @@ async fn measure_waiting(options: &str, wait: Duration) -> Result<Measurement> {
     }
     let mut measurement = Measurement::default();
     if wait > Duration::from_secs(40) {
-        // Three renewals of each lock, once the pauses have their full length.
-        clock::sleep(Duration::from_secs(10)).await;
+        // Three renewals of each lock, once the pauses have their full length. The renewal at 10 s is left out: only that one
+        // is refused, because the waiter has joined.
+        clock::sleep(Duration::from_secs(13)).await;
         drop(relay.take_requests());
         clock::sleep(Duration::from_secs(30)).await;
         let requests = relay.take_requests();
