@@ -130,8 +130,8 @@ pub(super) fn waiting(args: &Args) -> Result<Question> {
     let mut question = Question::new(args, "bucket-waiting", asks)?;
     for (name, options, wait_ms) in [
         ("held for 1 to 2 s", "", 1_000),
-        ("held for 45 s", "", 45_000),
-        ("45 s, poll_ms=1000", "&poll_ms=1000", 45_000),
+        ("held for 60 s", "", 60_000),
+        ("60 s, poll_ms=1000", "&poll_ms=1000", 60_000),
     ] {
         let wait = length(args, wait_ms);
         question.add(name, move || store::two_workers()?.block_on(measure_waiting(options, wait)));
