@@ -1,16 +1,14 @@
-// Holds a lock of `cerrojo serve` while it works. Needs Node.js 20.3. See docs/server.md.
+// Holds a lock of `cerrojo serve` while it works. Needs Node.js 26. See docs/server.md.
 //
-// Run the demo with `node lock.mts report`. Before Node.js 22.18, compile it with `tsc` first.
+// Run the demo with `node lock.mts report`.
 // In your program, write `import { withLock } from "./lock.mts"` and `withLock(name, work, ttl, wait, label)`.
 // It throws LockTakenError, LockLostError, or for any other failure their base LockError.
 // For a private certificate authority, name its PEM file in NODE_EXTRA_CA_CERTS.
 
 import { randomBytes } from "node:crypto";
-import { existsSync, realpathSync } from "node:fs";
 import { hostname } from "node:os";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 
 const env = (name: string): string | undefined => (process.env[name] === "" ? undefined : process.env[name]);
 
@@ -207,8 +205,8 @@ async function work(lease: Lease): Promise<void> {
   }
 }
 
-const [, program = "", name = "report"] = process.argv;
-if (existsSync(program) && realpathSync(program) === fileURLToPath(import.meta.url)) {
+if (import.meta.main) {
+  const name = process.argv[2] ?? "report";
   const ttl = Number(env("CERROJO_TTL_SECONDS") ?? 30);
   withLock(name, work, ttl, 60, env("CERROJO_LABEL")).catch((error: unknown) => {
     console.error(`failed: ${String(error)}`);

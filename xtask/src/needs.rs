@@ -1,4 +1,4 @@
-//! What the tests need beside a Rust toolchain, and how to get it.
+//! What the tests need beside Rust and Node.js, and how to get it.
 
 pub(crate) mod conda;
 
@@ -57,8 +57,6 @@ const NEEDS: &[Need] = &[
         program: "pip3",
         tests: "redis-py, python-redis-lock and kazoo beside ours",
     },
-    Need { packages: &["nodejs"], program: "node", tests: "node-redlock beside ours" },
-    Need { packages: &["npm"], program: "npm", tests: "node-redlock beside ours" },
     Need {
         packages: &["libcurator-recipes-java"],
         program: "curator-recipes.jar",

@@ -16,9 +16,26 @@ const SETS: [(&str, &str); 2] = [
     ("crates/cerrojo-cli/tests/serve_files/examples/linters", "target/programs/linters"),
 ];
 
+/// The oldest Node.js that runs the tests. Debian's is older.
+const NODE_MAJOR: u32 = 26;
+
 /// Installs each set, unless just these versions are there already.
 pub(crate) fn install() -> Outcome {
+    let printed = Command::new("node").arg("--version").output().map(|output| output.stdout);
+    require_node(String::from_utf8_lossy(&printed.unwrap_or_default()).trim())?;
     SETS.into_iter().try_for_each(install_set)
+}
+
+/// `version` is such as `v26.1.0`, or empty without Node.js.
+fn require_node(version: &str) -> Outcome {
+    let major = version.trim_start_matches('v').split('.').next().and_then(|it| it.parse().ok());
+    if major >= Some(NODE_MAJOR) {
+        return Ok(());
+    }
+    let found = if version.is_empty() { "none" } else { version };
+    Err(format!(
+        "the tests need Node.js {NODE_MAJOR} or later, and the PATH has {found}; see https://nodejs.org/en/download"
+    ))
 }
 
 fn install_set((pins, place): (&str, &str)) -> Outcome {
@@ -77,8 +94,17 @@ mod tests {
             let python = read(&pins.join("requirements.txt")).unwrap();
             assert!(python.lines().count() > 0 && python.lines().all(|line| line.contains("==")));
             let node = read(&pins.join("package.json")).unwrap();
-            assert!(!node.contains(['^', '~', '*', '>']), "{node}");
+            let (engines, packages) = node.split_once("dependencies").unwrap();
+            assert!(engines.contains(&format!(r#""node": ">={NODE_MAJOR}""#)), "{node}");
+            assert!(!packages.contains(['^', '~', '*', '>']), "{node}");
         }
+    }
+
+    #[test]
+    fn an_old_or_missing_node_is_refused() {
+        assert!(require_node("v18.20.4").unwrap_err().contains("has v18.20.4"));
+        assert!(require_node("").unwrap_err().contains("has none"));
+        assert_eq!(["v26.0.0", "v100.1.2"].map(require_node), [Ok(()), Ok(())]);
     }
 
     #[test]

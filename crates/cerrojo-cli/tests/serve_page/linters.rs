@@ -9,8 +9,8 @@ use crate::sources;
 
 /// The scripts share one scope, so ESLint gets them as one file. `state.js` begins it.
 const SCRIPT: &str = r#"ln -s "$PACKAGES" node_modules
-node_modules/.bin/tsc --allowJs --checkJs --strict --noEmit --skipLibCheck --typeRoots none --target es2023 \
-  --lib es2023,dom,dom.iterable,dom.asynciterable "$PAGE"/*.js
+node_modules/@typescript/native/bin/tsc --allowJs --checkJs --strict --noEmit --skipLibCheck --target es2023 \
+  --lib es2023,dom "$PAGE"/*.js
 { cat "$PAGE"/state.js; find "$PAGE" -name '*.js' ! -name state.js -exec cat {} +; } >page.js
 cp -r "$TESTS"/*.ts "$TESTS"/*.mjs "$TESTS"/tests .
 node_modules/.bin/eslint --max-warnings 0 page.js *.ts tests"#;

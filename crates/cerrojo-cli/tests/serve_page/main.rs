@@ -21,7 +21,7 @@ use libtest_mimic::{Arguments, Trial};
 use crate::driver::Driver;
 
 const PROGRAMS: [&str; 4] = ["node", "chromium", "redis-server", "nginx"];
-const PACKAGES: [&str; 3] = ["amaro", "axe-core", "playwright-core"];
+const PACKAGES: [&str; 2] = ["axe-core", "playwright-core"];
 
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();

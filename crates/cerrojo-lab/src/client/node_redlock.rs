@@ -3,13 +3,12 @@
 use std::{env, fs, path::PathBuf, process::Command};
 
 use cerrojo::clock;
-
-use crate::servers::missing_programs;
+use cerrojo_testbed::{Need, need};
 
 const SCRIPT: &str = include_str!("node_redlock.mjs");
 
 /// The versions that the scenario's expectation is about.
-const INSTALL: &str = "npm install redlock@5.0.0-beta.2 ioredis@5";
+const INSTALL: &str = "npm install redlock@5.0.0-beta.2 ioredis@6";
 
 /// What to install first; `None` if all is there.
 pub(crate) fn missing() -> Option<String> {
@@ -18,7 +17,10 @@ pub(crate) fn missing() -> Option<String> {
             "node-redlock 5 is neither in ./node_modules nor in NODE_PATH: run `{INSTALL}` in this folder"
         )
     };
-    missing_programs(&[("node", "nodejs")]).or_else(|| packages().is_none().then(no_package))
+    if need("node") != Need::There {
+        return Some("Node.js 26 is not installed: see https://nodejs.org/en/download".to_owned());
+    }
+    packages().is_none().then(no_package)
 }
 
 /// The version that is installed.

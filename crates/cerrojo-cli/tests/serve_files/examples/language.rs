@@ -63,13 +63,15 @@ PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.p
     },
     Language {
         name: "typescript",
-        needs: &[Program("node"), File("target/programs/linters/node/node_modules/typescript")],
-        linters: &[],
+        needs: &[Program("node")],
+        linters: &[File("target/programs/linters/node/node_modules/typescript")],
         files: ["lock.mts", "worker.mts"],
-        build: r#"ln -s "$LINTERS/node/node_modules" .; node_modules/.bin/tsc"#,
-        lint: "node_modules/.bin/eslint --max-warnings 0 lock.mts worker.mts",
-        demo: r#"NODE_EXTRA_CA_CERTS=$CA exec node lock.mjs "$1""#,
-        worker: "node worker.mjs",
+        build: "",
+        lint: r#"ln -s "$LINTERS/node/node_modules" .
+node_modules/@typescript/native/bin/tsc
+node_modules/.bin/eslint --max-warnings 0 lock.mts worker.mts"#,
+        demo: r#"NODE_EXTRA_CA_CERTS=$CA exec node lock.mts "$1""#,
+        worker: "node worker.mts",
     },
     Language {
         name: "java",

@@ -4,7 +4,7 @@ import { writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Lease, LockLostError, LockTakenError, withLock } from "./lock.mjs";
+import { type Lease, LockLostError, LockTakenError, withLock } from "./lock.mts";
 
 const [name = "", label, ttl, wait, stopMs] = process.argv.slice(2);
 const say = (event: string) => writeSync(1, `${label} ${event}\n`);
