@@ -1,6 +1,7 @@
 //! Checks the code for macOS and Windows on Linux: lints it, runs the POSIX code of macOS here, and runs Windows programs under Wine.
 //!
 //! rustup may be unable to fetch other targets, so the compiler for them comes from conda-forge, in a pinned version.
+//! That is older than our `rust-version`, which cargo is told to ignore.
 
 use std::{
     env,
@@ -22,6 +23,7 @@ const LINTED: [&str; 2] = ["aarch64-apple-darwin", "x86_64-pc-windows-msvc"];
 const FOR_WINE: &str = "x86_64-pc-windows-gnu";
 /// Stands for every other Unix. Cargo builds its standard library too.
 const OTHER_UNIX: &str = "x86_64-unknown-freebsd";
+const OLDER_RUST: &str = "--ignore-rust-version";
 const POSIX: &str = "--cfg cerrojo_posix";
 
 /// The crates that work on every system.
@@ -68,7 +70,7 @@ pub(crate) fn lint_scripts() -> Outcome {
 }
 
 fn clippy(before: &[&str], what: &str, targets: &[&str]) -> Result<Command, String> {
-    let mut clippy = other_cargo(before, &format!("clippy --locked {what}"))?;
+    let mut clippy = other_cargo(before, &format!("clippy --locked {OLDER_RUST} {what}"))?;
     for target in targets {
         clippy.args(["--target", target]);
         for tool in ["CC", "AR"] {
@@ -164,7 +166,7 @@ fn with_the_switch(words: &str) -> Command {
 }
 
 fn target_options() -> String {
-    format!("-Zbuild-std=std,panic_unwind --target {FOR_WINE}")
+    format!("{OLDER_RUST} -Zbuild-std=std,panic_unwind --target {FOR_WINE}")
 }
 
 fn for_wine(words: &str) -> Result<Command, String> {

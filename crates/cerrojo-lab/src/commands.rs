@@ -80,7 +80,6 @@ impl Command {
 }
 
 /// The whole program.
-#[must_use]
 pub fn main() -> ExitCode {
     let Arguments { command, color } = Arguments::parse();
     match color {

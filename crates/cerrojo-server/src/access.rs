@@ -277,10 +277,9 @@ fn checked_hash(text: &str) -> Result<Hash, String> {
 
 /// The DNS names and URIs of a certificate that TLS has verified, and then its common names.
 pub(crate) fn certificate_names(der: &[u8]) -> Vec<String> {
-    let Ok(Certificate { tbs_certificate: signed, .. }) = Certificate::from_der(der) else {
-        return Vec::new();
-    };
-    let alternatives = signed.get::<SubjectAltName>().ok().flatten();
+    let Ok(certificate) = Certificate::from_der(der) else { return Vec::new() };
+    let signed = certificate.tbs_certificate();
+    let alternatives = signed.get_extension::<SubjectAltName>().ok().flatten();
     let alternatives = alternatives.into_iter().flat_map(|(_, names)| names.0);
     let alternatives = alternatives.filter_map(|name| match name {
         GeneralName::DnsName(name) | GeneralName::UniformResourceIdentifier(name) => {
@@ -288,8 +287,7 @@ pub(crate) fn certificate_names(der: &[u8]) -> Vec<String> {
         }
         _ => None,
     });
-    let subject = signed.subject.0.iter().flat_map(|part| part.0.iter());
-    let common = subject.filter(|part| part.oid == CN);
+    let common = signed.subject().iter().filter(|part| part.oid == CN);
     let common = common.filter_map(|part| String::from_utf8(part.value.value().to_vec()).ok());
     alternatives.chain(common).collect()
 }

@@ -16,6 +16,7 @@
 
 mod access;
 mod api;
+mod crypto;
 mod events;
 mod files;
 mod grants;

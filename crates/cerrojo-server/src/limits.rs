@@ -45,7 +45,7 @@ impl Count {
     /// `None`: `max` are in use.
     pub(crate) fn take(&self, max: u32) -> Option<Counted> {
         let one_more = |count| (count < max).then(|| count + 1);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
         Some(Counted(Arc::clone(&self.0)))
     }
 }

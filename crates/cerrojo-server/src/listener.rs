@@ -27,7 +27,7 @@ use hyper_util::{
 };
 use rustls::{
     RootCertStore, ServerConfig,
-    crypto::{CryptoProvider, ring},
+    crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
@@ -266,7 +266,7 @@ fn paths(TlsFiles { cert, key, client_ca }: &TlsFiles) -> Vec<PathBuf> {
 }
 
 fn config(TlsFiles { cert, key, client_ca }: &TlsFiles) -> Result<Arc<ServerConfig>> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = crate::crypto::provider();
     let verifier = match client_ca {
         Some(path) => verifier(path, Arc::clone(&provider))?,
         None => WebPkiClientVerifier::no_client_auth(),

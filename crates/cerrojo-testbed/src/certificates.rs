@@ -246,3 +246,12 @@ fn openssl(folder: &Path, arguments: &str) -> io::Result<()> {
         }
     }
 }
+
+/// The cryptography of the product's TLS, for the tests' own clients and servers.
+#[expect(
+    deprecated,
+    reason = "it lacks post-quantum key exchange; see docs/decisions/0001-dependencies.md"
+)]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

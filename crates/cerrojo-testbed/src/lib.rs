@@ -58,7 +58,7 @@ mod zookeeper;
 
 pub use backup::Backup;
 pub use bucket::{BucketServer, Cloud};
-pub use certificates::{Certificates, Recipe};
+pub use certificates::{Certificates, Recipe, crypto_provider};
 pub use disk::Disk;
 pub use etcd::{EtcdBuilder, EtcdCluster, EtcdGrpcProxy, EtcdServer};
 pub use http::{Fault, HttpServer, Relay, Request, Response};

@@ -30,6 +30,7 @@ pub(crate) mod script;
 #[cfg(any(
     feature = "etcd",
     feature = "http",
+    feature = "kubernetes",
     feature = "object-store",
     feature = "postgres",
     feature = "redis",

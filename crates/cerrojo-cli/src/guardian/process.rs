@@ -56,7 +56,7 @@ pub(super) fn main(words: &[OsString]) -> ExitCode {
     match Guardian::start(words).and_then(Guardian::run) {
         Ok(None) => ExitCode::SUCCESS,
         Ok(Some((assignment, at))) => release_locks(&assignment, at),
-        Err(error) => print_error(&format!("the guardian cannot continue: {error}")),
+        Err(error) => fail(&format!("the guardian cannot continue: {error}")),
     }
 }
 
@@ -243,7 +243,7 @@ fn release_locks(assignment: &Assignment, at: Option<Instant>) -> ExitCode {
     drop(system::close_inherited());
     match release(assignment, &mut left, at) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print_error(&format!(
+        Err(error) => fail(&format!(
             "{} could not be released, and expires with its TTL: {error}",
             quoted(&left)
         )),
@@ -324,7 +324,11 @@ fn close_stderr() {
 }
 
 /// Does not block, because the lock must still be released.
-fn print_error(message: &str) -> ExitCode {
+fn print_error(message: &str) {
     stderr::print(&format!("cerrojo: {message}"));
+}
+
+fn fail(message: &str) -> ExitCode {
+    print_error(message);
     ExitCode::FAILURE
 }

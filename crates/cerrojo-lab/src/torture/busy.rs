@@ -158,7 +158,7 @@ impl<'a> Lanes<'a> {
 
     fn run(self) -> (Counts, Option<Failure>) {
         thread::scope(|scope| {
-            let groups = (1..).zip(self.crew.workers.chunks_exact(WORKERS_PER_LANE));
+            let groups = (1..).zip(self.crew.workers.as_chunks::<WORKERS_PER_LANE>().0);
             let lanes = &self;
             let threads =
                 groups.map(|(lane, workers)| scope.spawn(move || lanes.of_clients(lane, workers)));

@@ -28,7 +28,7 @@ use hyper::{
     },
 };
 use hyper_util::rt::TokioIo;
-use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
+use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -187,7 +187,7 @@ fn tls_connector() -> Result<TlsConnector> {
     if roots.is_empty() {
         return Err(invalid("no trusted certificate was found: name a file in SSL_CERT_FILE"));
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(crate::crypto::provider());
     let builder = builder.with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| invalid(format!("cannot set up TLS: {error}")))?;
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())

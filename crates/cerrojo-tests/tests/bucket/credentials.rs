@@ -236,12 +236,11 @@ async fn tls_is_checked_and_passes_a_proxy(site: Site) -> Outcome {
 /// Takes two connections, each with one request for the server at `to`. With a `method`, that request comes before TLS.
 fn serve_tls(port: &Port, certificates: &Certificates, to: u16, method: &'static str) -> Outcome {
     let chain = vec![CertificateDer::from_pem_file(certificates.server())?];
-    let config = rustls::ServerConfig::builder_with_provider(
-        rustls::crypto::ring::default_provider().into(),
-    )
-    .with_safe_default_protocol_versions()?
-    .with_no_client_auth()
-    .with_single_cert(chain, PrivateKeyDer::from_pem_file(certificates.server_key())?)?;
+    let config =
+        rustls::ServerConfig::builder_with_provider(cerrojo_testbed::crypto_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(chain, PrivateKeyDer::from_pem_file(certificates.server_key())?)?;
     let (config, listener) = (Arc::new(config), TcpListener::bind(port.address())?);
     let serve = move |mut stream: TcpStream| -> Outcome {
         if !method.is_empty() {

@@ -100,7 +100,7 @@ pub(crate) fn role(words: &[String]) {
 async fn write(file: &FencedFile) {
     let first = file.state().await.unwrap().highest() + 1;
     say(&format!("from {first}"));
-    for number in first.. {
+    for number in first..u64::MAX {
         // The first access under a grant reads or writes.
         if number.is_multiple_of(2) {
             let old = file.read(token(number), store()).await.unwrap();
@@ -115,7 +115,7 @@ async fn write(file: &FencedFile) {
 async fn read(file: &FencedFile) {
     let first = file.state().await.unwrap().highest() + 1;
     say(&format!("from {first}"));
-    for number in first.. {
+    for number in first..u64::MAX {
         file.read(token(number).as_reader(), store()).await.unwrap();
         say(&format!("done {number}"));
     }
@@ -124,7 +124,7 @@ async fn read(file: &FencedFile) {
 async fn append(log: &FencedLog) {
     let first = log.state().await.unwrap().highest() + 1;
     say(&format!("from {first}"));
-    for number in first.. {
+    for number in first..u64::MAX {
         log.append(token(number), store(), page(number)).await.unwrap();
         say(&format!("done {number}"));
     }

@@ -105,7 +105,7 @@ fn proxy(cluster: &Fields, server: &Uri, variables: &Variables) -> Parsed<Option
             _ => return Ok(None),
         }
     };
-    let way = Matcher::builder().all(url).build().intercept(server);
+    let way = Matcher::builder().all(url).build_lossy().intercept(server);
     let way = way.filter(|way| way.uri().scheme_str() == Some("http")).ok_or_else(|| {
         format!(
             "{origin} must be like http://host:3128, since SOCKS and https:// proxies are not \
@@ -125,7 +125,7 @@ fn is_exempt(server: &Uri, list: &str) -> bool {
         let name = name.trim_start_matches('*').trim_matches(['[', ']']);
         // A leading dot means only the names below.
         let is_above = name.strip_prefix('.').is_some_and(|it| it.eq_ignore_ascii_case(host));
-        let matcher = Matcher::builder().all("http://proxy").no(name).build();
+        let matcher = Matcher::builder().all("http://proxy").no(name).build_lossy();
         entry == "*" || !is_above && matcher.intercept(server).is_none()
     })
 }

@@ -19,7 +19,7 @@ use rustls::{
 };
 
 use super::document::{Fields, read_file};
-use crate::net::url::Parsed;
+use crate::net::{tls, url::Parsed};
 
 /// Certificates or a key.
 pub(super) struct Pem {
@@ -125,7 +125,7 @@ impl Trust {
 
     /// Reads the authorities anew, since a cluster may replace them.
     pub(super) fn config(&self, client: Option<Arc<CertifiedKey>>) -> Parsed<ClientConfig> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(tls::ring());
         let trusted = match &self.authorities {
             _ if self.is_insecure => None,
             Some(authorities) => Some(authorities.certificates()?),
@@ -241,7 +241,7 @@ hJUhAuS1sakDSQwC9uvv
             (OWN, "api.example", in_2160, false),
             (STRANGER, "api.example", in_2065, false),
         ] {
-            let algorithms = ring::default_provider().signature_verification_algorithms;
+            let algorithms = tls::ring().signature_verification_algorithms;
             let verifier = Verifier { trusted: Some(vec![read(trusted)]), algorithms };
             let now = UnixTime::since_unix_epoch(Duration::from_secs(at_secs));
             let name = ServerName::try_from(name).unwrap();

@@ -4,10 +4,11 @@
 //!
 //! [`Options::label_lock_name`]: crate::Options::label_lock_name
 
+mod facade;
+
 use std::time::Duration;
 
-use metrics::{Key, Label, Level, Metadata, with_recorder};
-
+use self::facade::{Gauge, Key};
 use crate::{LockName, Result, clock::Instant};
 
 /// Counter: acquisitions by `outcome` (`granted`, `failed`, `cancelled`) and `reason` (`none`, or the error's kind).
@@ -24,9 +25,6 @@ pub const RENEWALS_FAILED: &str = "cerrojo_renewals_failed_total";
 pub const AT_RISK: &str = "cerrojo_at_risk_total";
 /// Counter: leases lost, by `reason` (`refused`, `another_store`, `session_ended`, `validity_ended`).
 pub const LOST: &str = "cerrojo_lost_total";
-
-const METADATA: Metadata<'static> =
-    Metadata::new("cerrojo::watched", Level::INFO, Some(module_path!()));
 
 /// The metrics of one locker. The keys that each acquisition needs are made once.
 #[derive(Debug)]
@@ -57,27 +55,22 @@ impl Meters {
     fn with<T>(&self, key: &Key, lock: &LockName, work: impl FnOnce(&Key) -> T) -> T {
         match self.names_locks {
             false => work(key),
-            true => {
-                work(&key.with_extra_labels(vec![Label::new("lock", lock.as_str().to_owned())]))
-            }
+            true => work(&key.with_label("lock", lock.as_str())),
         }
     }
 
     fn count(&self, key: &Key, lock: &LockName) {
-        let counter = |key: &Key| with_recorder(|all| all.register_counter(key, &METADATA));
-        self.with(key, lock, counter).increment(1);
+        self.with(key, lock, Key::count);
     }
 
     fn record(&self, key: &Key, lock: &LockName, length: Duration) {
-        let histogram = |key: &Key| with_recorder(|all| all.register_histogram(key, &METADATA));
-        self.with(key, lock, histogram).record(length);
+        self.with(key, lock, |key| key.record(length));
     }
 
     /// Counts an acquisition as pending, until it has ended or is dropped.
     pub(crate) fn acquisition<'a>(&'a self, lock: &'a LockName) -> AcquisitionTimer<'a> {
-        let gauge = |key: &Key| with_recorder(|all| all.register_gauge(key, &METADATA));
-        let pending = self.with(&self.pending, lock, gauge);
-        pending.increment(1.0);
+        let pending = self.with(&self.pending, lock, Key::gauge);
+        pending.increment();
         let (start, end) = (Instant::now(), ("cancelled", "none"));
         AcquisitionTimer { meters: self, lock, pending, start, end }
     }
@@ -100,16 +93,14 @@ impl Meters {
 }
 
 fn key(name: &'static str, backend: &'static str, more: &[(&'static str, &'static str)]) -> Key {
-    let labels = std::iter::once(("backend", backend)).chain(more.iter().copied());
-    let labels = labels.map(|(key, value)| Label::from_static_parts(key, value));
-    Key::from_parts(name, labels.collect::<Vec<_>>())
+    Key::new(name, &[&[("backend", backend)], more].concat())
 }
 
 /// One acquisition, from its call to its answer. Dropped without an answer, it was cancelled.
 pub(crate) struct AcquisitionTimer<'a> {
     meters: &'a Meters,
     lock: &'a LockName,
-    pending: metrics::Gauge,
+    pending: Gauge,
     start: Instant,
     end: (&'static str, &'static str),
 }
@@ -127,7 +118,7 @@ impl AcquisitionTimer<'_> {
 impl Drop for AcquisitionTimer<'_> {
     fn drop(&mut self) {
         let Self { meters, lock, end: (outcome, reason), .. } = *self;
-        self.pending.decrement(1.0);
+        self.pending.decrement();
         let waited = Instant::now().since(self.start);
         if outcome == "granted" {
             meters.count(&meters.granted, lock);

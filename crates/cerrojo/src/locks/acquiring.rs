@@ -383,7 +383,7 @@ impl Core {
     pub(super) fn count_pending(&self) -> Result<PendingAcquisition<'_>> {
         let (count, max) = (&self.pending, self.waiters_max);
         let one_more = |count| (count < max).then(|| count + 1);
-        let counted = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
+        let counted = count.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
         counted.map(|_| PendingAcquisition(count)).map_err(|_| {
             let message = format!("too many pending acquisitions: Options::waiters_max is {max}");
             Error::new(ErrorKind::Unavailable, message)

@@ -8,7 +8,7 @@ use std::{
 
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::{CryptoProvider, ring},
+    crypto::CryptoProvider,
     pki_types::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject},
@@ -85,15 +85,24 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Unreada
     PrivateKeyDer::from_pem_file(path).map_err(|error| Unreadable::new(path, error))
 }
 
+/// The cryptography of our TLS.
+#[expect(
+    deprecated,
+    reason = "it lacks post-quantum key exchange; see docs/decisions/0001-dependencies.md"
+)]
+pub(crate) fn ring() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// The program's provider, or else `ring`. Installs nothing, so the program can still choose later.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
+    CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring()))
 }
 
 /// Installs `ring` unless a provider is installed. For drivers that use only the process's provider.
 pub(crate) fn install_provider() {
     if CryptoProvider::get_default().is_none() {
         // Fails only if another thread was faster.
-        drop(ring::default_provider().install_default());
+        drop(ring().install_default());
     }
 }

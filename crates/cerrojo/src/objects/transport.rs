@@ -32,7 +32,6 @@ use object_store::{
         HttpResponse, HttpResponseBody, HttpService,
     },
 };
-use rustls::crypto::ring;
 
 use super::refusal::{Refusal, Rotation, Successes};
 use crate::{
@@ -96,7 +95,7 @@ impl Transport {
         let proxies = Matcher::builder()
             .https(first(&["https_proxy", "HTTPS_PROXY"])?)
             .no(first(&["no_proxy", "NO_PROXY"])?)
-            .build();
+            .build_lossy();
         let server = server_of(&bucket_url.parse().map_err(|_| "the bucket has no valid URL")?);
         let tls = Tls { ca, client: None };
         let (routes, successes, has_answered, rotation) = Default::default();
@@ -200,7 +199,7 @@ impl Transport {
         let tcp = tcp_connector(if is_metadata { METADATA_CONNECT_LIMIT } else { CONNECT_LIMIT });
         let tunnel = self.0.proxies.intercept(uri).map(|proxy| tunnel(&proxy, &tcp));
         let refused = |error: rustls::Error| RequestError::invalid(error.to_string());
-        let tls = || tls::connector(&self.0.tls, ring::default_provider(), None, refused);
+        let tls = || tls::connector(&self.0.tls, tls::ring(), None, refused);
         Ok(Dial { tcp, tunnel, tls: is_encrypted.then(tls).transpose()? })
     }
 }

@@ -105,7 +105,7 @@ impl Error {
     /// Adds the deadline that the failed request has carried to the store.
     #[cfg(any(feature = "postgres", feature = "redis"))]
     pub(crate) fn with_deadline(mut self, deadline: Instant) -> Self {
-        self.0.deadline = Some(deadline).filter(|_| self.kind() == ErrorKind::Indeterminate);
+        self.0.deadline = (self.kind() == ErrorKind::Indeterminate).then_some(deadline);
         self
     }
 

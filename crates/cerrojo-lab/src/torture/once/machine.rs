@@ -213,9 +213,7 @@ impl<'a> Machine<'a> {
             ClientFault::HoldPacket => {
                 links.strand(0, || sleep(length * 2)).and_then(|()| links.heal())
             }
-            ClientFault::LoseReply => {
-                links.lose_reply(Some(length).filter(|_| fault.form(2) == 0), go)
-            }
+            ClientFault::LoseReply => links.lose_reply((fault.form(2) == 0).then_some(length), go),
             ClientFault::Stall => links.stall(length, go),
             ClientFault::Distance => {
                 let round_trip = ROUND_TRIPS_MS.into_iter().nth(fault.form(ROUND_TRIPS_MS.len()));

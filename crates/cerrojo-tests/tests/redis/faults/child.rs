@@ -45,7 +45,7 @@ pub(crate) fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
         }
         ("churn", []) => runtime.block_on(churn(&locks)),
         ("choose", []) => {
-            let chosen = rustls::crypto::ring::default_provider().install_default();
+            let chosen = cerrojo_testbed::crypto_provider().install_default();
             say(if chosen.is_ok() { "chosen" } else { "the choice was taken" });
             runtime.block_on(async { locks.acquire("a").await?.release().await })
         }
@@ -84,7 +84,7 @@ async fn churn(locks: &Locks) -> Result<()> {
 
 /// Failed calls are retried, because the test causes faults.
 async fn churn_one(locks: Locks, task: usize) {
-    for round in task.. {
+    for round in task..usize::MAX {
         let name = format!("n{}", round % 6);
         let wait = millis([0, 50, 2_000][round % 3]);
         let ttl = ttl([10, 100, 300][round % 3]);

@@ -20,7 +20,7 @@ use hyper::{
     client::conn::http2::{self, SendRequest},
 };
 use hyper_util::rt::TokioExecutor;
-use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
+use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio::{
     net::TcpStream,
     sync::mpsc::{self, UnboundedReceiver},
@@ -69,8 +69,7 @@ pub(super) struct Dial {
 
 impl Dial {
     pub(super) fn new(config: &Config) -> Result<Self, EtcdError> {
-        let connector =
-            |it| tls::connector(it, ring::default_provider(), Some("h2"), EtcdError::Tls);
+        let connector = |it| tls::connector(it, tls::ring(), Some("h2"), EtcdError::Tls);
         let tls = config.tls.as_ref().map(connector).transpose()?;
         let streams = dial::Dial { tcp: dial::tcp_connector(config.call_limit), tunnel: None, tls };
         Ok(Self { streams, login: config.login.clone(), limit: config.call_limit })
@@ -119,7 +118,7 @@ impl Dial {
 
 /// Whether the member answers a TLS handshake. No certificate is trusted, so no data is sent.
 async fn probe_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
-    let trusts_nobody = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let trusts_nobody = ClientConfig::builder_with_provider(Arc::new(tls::ring()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(RootCertStore::empty());
     let tls = TlsConnector::from(Arc::new(trusts_nobody.with_no_client_auth()));

@@ -9,7 +9,6 @@ use hyper::{
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
 };
 use hyper_util::{client::legacy::Client, rt::TokioTimer};
-use rustls::crypto::ring;
 use serde_json::Value;
 
 use super::{
@@ -84,7 +83,7 @@ impl Channel {
         version: Version,
     ) -> Result<Self, HttpError> {
         let alpn = Some(if version == Version::Http2 { "h2" } else { "http/1.1" });
-        let connector = |it| tls::connector(it, ring::default_provider(), alpn, HttpError::Tls);
+        let connector = |it| tls::connector(it, tls::ring(), alpn, HttpError::Tls);
         let tls = config.tls.as_ref().map(connector).transpose()?;
         let client = Client::builder(ConfinedExecutor)
             .timer(TokioTimer::new())

@@ -18,8 +18,8 @@ use rustls::{
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
     crypto::{
-        CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature,
-        verify_tls13_signature, verify_tls13_signature_with_raw_key,
+        CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+        verify_tls13_signature_with_raw_key,
     },
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
@@ -81,7 +81,7 @@ pub(crate) struct Tls {
 impl Tls {
     /// The driver's TLS connector.
     pub(crate) fn connector(&self) -> Result<MakeRustlsConnect, PgError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(tls::ring());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(PgError::Tls)?

@@ -104,7 +104,7 @@ impl Redlock {
                 failed.may_block |= !inner.owners.rounds_of(request.owner()).is_empty();
                 // An error of the read must not hide that the outcome is unknown.
                 let by_now = if failed.may_block { by_now.unwrap_or(None) } else { by_now? };
-                return self.refused(request, failed, by_now);
+                return self.refused(request, *failed, by_now);
             }
             // A named owner must find its grant again. The renewal above protects it from the late release of an earlier round.
             if !request.is_owner_shared() {

@@ -66,7 +66,7 @@ impl RedlockClient {
         request: &Request,
         owner: OwnerId,
         queue_id: Option<&[u8]>,
-    ) -> Result<RedlockLease, Failed> {
+    ) -> Result<RedlockLease, Box<Failed>> {
         let counted_from = Instant::now();
         let (name, ttl, identity) = (request.name(), request.ttl(), request.identity());
         let terms = Terms { share: request.share(), ..Terms::new(name, owner, ttl, counted_from) };
@@ -118,7 +118,7 @@ impl RedlockClient {
         }
         let holder = tally.holder(owner_len).map(|seen| seen.owner(owner_len));
         let is_own_holder = earlier.iter().any(|round| holder == Some(&self.format.owner(*round)));
-        Err(Failed { tally, late, may_block, is_own_holder, took })
+        Err(Box::new(Failed { tally, late, may_block, is_own_holder, took }))
     }
 
     /// Whether enough is left of the validity to be used.

@@ -127,3 +127,28 @@ fn the_lock_name_is_a_label_on_request() {
     });
     assert_eq!(seen[&format!("{HOLD}{{backend=scripted,lock=job}}")], 1.0);
 }
+
+#[test]
+fn a_recorder_of_version_0_24_gets_the_same_metrics() {
+    use metrics_util_0_20::debugging::{DebugValue as Value, DebuggingRecorder};
+    let recorder = DebuggingRecorder::new();
+    let wanted = metrics_0_24::with_local_recorder(&recorder, || {
+        counted(|| async {
+            let options = Options { label_lock_name: true, ..Options::default() };
+            let locker = Locker::with_options(Scripted(Script::new()), options);
+            locker.acquire("job").await.unwrap().release().await.unwrap();
+        })
+    });
+    let entries = recorder.snapshotter().snapshot().into_vec().into_iter();
+    let seen = entries.map(|(key, _, _, value)| {
+        let labels = key.key().labels().map(|label| format!("{}={}", label.key(), label.value()));
+        let value = match value {
+            Value::Counter(count) => DebugValue::Counter(count),
+            Value::Gauge(gauge) => DebugValue::Gauge(gauge),
+            Value::Histogram(values) => DebugValue::Histogram(values),
+        };
+        (format!("{}{{{}}}", key.key().name(), Vec::from_iter(labels).join(",")), number(&value))
+    });
+    assert_eq!(wanted.len(), 4, "{wanted:?}");
+    assert_eq!(BTreeMap::from_iter(seen), wanted);
+}

@@ -85,7 +85,7 @@ fn run(hold: Duration, fault: Fault) -> io::Result<Transcript> {
         let outage = stage.fault("connections cut", &["user"]);
         links.each(Proxy::refuse)?;
         links.each(Proxy::reset)?;
-        io::Result::Ok(Some(outage).filter(|_| fault == Fault::Outage))
+        io::Result::Ok((fault == Fault::Outage).then_some(outage))
     };
     thread::scope(|scope| {
         let outage = scope.spawn(force);

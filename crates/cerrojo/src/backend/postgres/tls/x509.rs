@@ -17,7 +17,8 @@ use rustls::{
     server::ParsedCertificate,
 };
 use x509_cert::{
-    Certificate, Version,
+    Version,
+    certificate::{CertificateInner, Raw},
     der::{
         AnyRef, Decode, Encode,
         oid::{
@@ -32,6 +33,9 @@ use x509_cert::{
     spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned},
 };
 
+/// A signature is checked against the certificate's encoding, so nothing in it may be normalised.
+type Certificate = CertificateInner<Raw>;
+
 /// The longest way from a server's certificate to one that is trusted.
 const MAX_STEPS: u8 = 6;
 
@@ -45,8 +49,9 @@ pub(crate) type Algorithms = [&'static dyn SignatureVerificationAlgorithm];
 pub(crate) fn key_of_version_1(
     certificate: &CertificateDer<'_>,
 ) -> Option<SubjectPublicKeyInfoDer<'static>> {
-    let certificate = read(certificate).filter(|read| read.tbs_certificate.version == Version::V1);
-    Some(certificate?.tbs_certificate.subject_public_key_info.to_der().ok()?.into())
+    let certificate =
+        read(certificate).filter(|read| read.tbs_certificate().version() == Version::V1);
+    Some(certificate?.tbs_certificate().subject_public_key_info().to_der().ok()?.into())
 }
 
 /// Whether that is the signature of the key's owner under the message.
@@ -124,7 +129,8 @@ impl<'a> Trust<'a> {
                 return Ok(());
             }
             // A root of version 1 cannot say that it is an authority.
-            let by_root = roots.iter().filter(|root| root.tbs_certificate.version == Version::V1);
+            let by_root =
+                roots.iter().filter(|root| root.tbs_certificate().version() == Version::V1);
             let by_authority =
                 roots.iter().chain(&others).filter(|other| is_authority(other, below));
             let mut issuers = by_root.chain(by_authority);
@@ -136,13 +142,13 @@ impl<'a> Trust<'a> {
     /// Checks that the certificate is valid now, is meant for servers, and has no restriction that this code does not know.
     fn check(&self, certificate: &Certificate) -> Result<(), CertificateError> {
         check_time(certificate, self.now)?;
-        let certificate = &certificate.tbs_certificate;
-        let mut extensions = certificate.extensions.iter().flatten();
+        let certificate = certificate.tbs_certificate();
+        let mut extensions = certificate.extensions().into_iter().flatten();
         let is_understood = extensions.all(|extension| {
             extension.extn_id != NameConstraints::OID
                 && (!extension.critical || KNOWN.contains(&extension.extn_id))
         });
-        let is_for_servers = match certificate.get::<ExtendedKeyUsage>() {
+        let is_for_servers = match certificate.get_extension::<ExtendedKeyUsage>() {
             Ok(usage) => usage.is_none_or(|(_, usage)| usage.0.contains(&ID_KP_SERVER_AUTH)),
             Err(_) => false,
         };
@@ -150,19 +156,19 @@ impl<'a> Trust<'a> {
     }
 
     fn has_signed(&self, issuer: &Certificate, certificate: &Certificate) -> bool {
-        let (issuer, signed) = (&issuer.tbs_certificate, &certificate.tbs_certificate);
+        let (issuer, signed) = (issuer.tbs_certificate(), certificate.tbs_certificate());
         let (Some(algorithm), Ok(message), Some(signature)) = (
-            contents(&certificate.signature_algorithm),
+            contents(certificate.signature_algorithm()),
             signed.to_der(),
-            certificate.signature.as_bytes(),
+            certificate.signature().as_bytes(),
         ) else {
             return false;
         };
         let algorithms =
             self.algorithms.iter().filter(|known| *known.signature_alg_id() == *algorithm);
-        issuer.subject == signed.issuer
-            && signed.signature == certificate.signature_algorithm
-            && verifies(&issuer.subject_public_key_info, algorithms, &message, signature)
+        issuer.subject() == signed.issuer()
+            && signed.signature() == certificate.signature_algorithm()
+            && verifies(issuer.subject_public_key_info(), algorithms, &message, signature)
     }
 }
 
@@ -172,15 +178,15 @@ fn is_root(certificate: &CertificateDer<'_>, is_shown: bool, now: UnixTime) -> b
     // webpki judges a certificate that cannot be read here.
     read(certificate).is_none_or(|certificate| {
         let is_in_force = check_time(&certificate, now).is_ok();
-        let certificate = &certificate.tbs_certificate;
-        let constraints = certificate.get::<BasicConstraints>();
+        let certificate = certificate.tbs_certificate();
+        let constraints = certificate.get_extension::<BasicConstraints>();
         let is_for_itself = matches!(constraints, Ok(Some((_, constraints))) if !constraints.ca);
-        is_in_force && certificate.subject == certificate.issuer && (is_shown || !is_for_itself)
+        is_in_force && certificate.subject() == certificate.issuer() && (is_shown || !is_for_itself)
     })
 }
 
 fn check_time(certificate: &Certificate, time: UnixTime) -> Result<(), CertificateError> {
-    let validity = certificate.tbs_certificate.validity;
+    let validity = certificate.tbs_certificate().validity();
     let [not_before, not_after] = [validity.not_before, validity.not_after]
         .map(|time| UnixTime::since_unix_epoch(time.to_unix_duration()));
     if time < not_before {
@@ -194,12 +200,12 @@ fn check_time(certificate: &Certificate, time: UnixTime) -> Result<(), Certifica
 
 /// Whether the certificate may certify others, with `below` authorities below it.
 fn is_authority(certificate: &Certificate, below: u8) -> bool {
-    let certificate = &certificate.tbs_certificate;
-    let may_sign = match certificate.get::<KeyUsage>() {
+    let certificate = certificate.tbs_certificate();
+    let may_sign = match certificate.get_extension::<KeyUsage>() {
         Ok(usage) => usage.is_none_or(|(_, usage)| usage.key_cert_sign()),
         Err(_) => false,
     };
-    let is_authority = match certificate.get::<BasicConstraints>() {
+    let is_authority = match certificate.get_extension::<BasicConstraints>() {
         Ok(Some((_, it))) => it.ca && it.path_len_constraint.is_none_or(|limit| below <= limit),
         _ => false,
     };
@@ -225,8 +231,9 @@ pub(crate) fn check_name(
 }
 
 fn common_name(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Option<String> {
-    let certificate = read(certificate)?.tbs_certificate;
-    let names = certificate.get::<SubjectAltName>().ok()?;
+    let certificate = read(certificate)?;
+    let certificate = certificate.tbs_certificate();
+    let names = certificate.get_extension::<SubjectAltName>().ok()?;
     let is_same_kind = |name: &GeneralName| match host {
         ServerName::IpAddress(_) => matches!(name, GeneralName::IpAddress(_)),
         _ => matches!(name, GeneralName::DnsName(_)),
@@ -234,7 +241,7 @@ fn common_name(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Optio
     if names.is_some_and(|(_, names)| names.0.iter().any(is_same_kind)) {
         return None;
     }
-    let mut parts = certificate.subject.0.iter().flat_map(|part| part.0.iter());
+    let mut parts = certificate.subject().iter();
     let name = parts.find(|part| part.oid == COMMON_NAME)?;
     String::from_utf8(name.value.value().to_vec()).ok()
 }
@@ -255,7 +262,7 @@ fn fits(name: &str, host: &ServerName<'_>) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use rustls::{crypto::ring, pki_types::pem::PemObject};
+    use rustls::pki_types::pem::PemObject;
 
     use super::*;
 
@@ -326,7 +333,7 @@ tjzsgGicAiBW5JqD4/mED3EM1Ht/o8ovAZImv6lNDiDCZKELiuHciw==
             (STRANGER, in_2027, "UnknownIssuer"),
         ] {
             let now = UnixTime::since_unix_epoch(Duration::from_secs(at_s));
-            let (server, provider) = (read(SERVER), ring::default_provider());
+            let (server, provider) = (read(SERVER), crate::net::tls::ring());
             let algorithms = provider.signature_verification_algorithms.all;
             let trust = Trust::new(&[read(trusted)], &server, algorithms, now);
             // Sending an authority's certificate proves nothing.
