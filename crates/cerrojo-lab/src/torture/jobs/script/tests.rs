@@ -60,8 +60,10 @@ fn run(hold: Duration, fault: Fault) -> io::Result<Transcript> {
         history: stage.history().path().to_owned(),
         is_multi_thread: false,
     };
-    // Unit tests are built into `deps`, below the programs.
-    let program = env::current_exe()?.parent().unwrap().with_file_name("cerrojo");
+    // Unit tests are built into a folder below the programs.
+    let own = env::current_exe()?;
+    let program = own.ancestors().map(|folder| folder.join("cerrojo")).find(|it| it.is_file());
+    let program = program.expect("`cerrojo` is not built");
     let mut script = Script::new(&world, &program, setup);
     let notes = script.notes.clone();
 
