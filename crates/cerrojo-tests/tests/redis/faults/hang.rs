@@ -1,9 +1,12 @@
 //! Servers that answer late or never. Every call ends in time, and the same store works again afterwards.
 
+use std::{sync::Arc, thread, time::Duration};
+
 use cerrojo::{
     ErrorKind,
     backend::redis::{Redis, TICK},
     clock,
+    spi::{Acquired, Backend, Lease, Request},
 };
 use cerrojo_testbed::Direction;
 use cerrojo_tests::{
@@ -25,6 +28,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         // Proves: bounded-cost
         test("connections_stay_one_over_many_cycles_and_faults", constant_connections),
         test("waiters_outlive_a_server_that_hangs", hung_waiters),
+        test("a_pause_inside_a_script_does_not_look_like_a_renewal", pauses_in_scripts),
         Trial::test("a_store_outlives_the_runtime_that_was_dialing", dead_runtime),
     ]
 }
@@ -37,6 +41,42 @@ async fn far_server() -> Outcome {
     let site = Site::start()?;
     site.proxy.delay(Direction::ToClient, millis(1_500))?;
     Ok(Redis::connect(&site.url("call_limit_ms=4400")).await.map(drop)?)
+}
+
+/// Calls pile up during each pause, so the next pause often hits a script.
+#[allow(clippy::disallowed_methods, reason = "the pauses are shorter than a timer's step")]
+async fn pauses_in_scripts() -> Outcome {
+    let site = Arc::new(Site::start()?);
+    let url = format!("redis://{}?call_limit_ms=20000", site.server.address());
+    let pauses = tokio::task::spawn_blocking({
+        let site = Arc::clone(&site);
+        move || {
+            (0..400).try_for_each(|round| {
+                site.server.freeze()?;
+                thread::sleep(millis(7));
+                site.server.thaw()?;
+                thread::sleep(Duration::from_micros(round % 8 * 100));
+                std::io::Result::Ok(())
+            })
+        }
+    });
+    // Each has its own connection, because a batch is another script.
+    let client = async |number| -> Outcome {
+        let store = Redis::connect(&url).await?;
+        while !pauses.is_finished() {
+            let request = Request::new(format!("job/{number}").parse()?, ttl(120_000));
+            let Acquired::Granted(mut lease) = store.acquire(&request).await? else {
+                return Err("it is not free".into());
+            };
+            assert!(lease.is_unchanged().await?, "it looks renewed after its grant");
+            lease.renew().await?;
+            assert!(lease.is_unchanged().await?, "it looks renewed by another process");
+            lease.abandon().await?;
+        }
+        Ok(())
+    };
+    futures_util::future::try_join_all((0..16).map(client)).await?;
+    Ok(pauses.await??)
 }
 
 async fn just_in_time() -> Outcome {

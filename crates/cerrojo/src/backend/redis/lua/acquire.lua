@@ -34,7 +34,7 @@ local function may_take(at)
 end
 
 local function take(at)
-  redis.call('SET', lock, value_of(owner, details, at), 'PX', ttl)
+  redis.call('SET', lock, value_of(owner, details, at), 'PXAT', whole(at + ttl))
   local group = taken and open(new_lease(owner, details, at, ttl), at)
   if group then let_in(group, at) end
   return {1, at}

@@ -33,7 +33,7 @@ local function hand_over(at, caller)
   while want and want.owner ~= caller do
     local ms = grant(want, at)
     if ms then
-      redis.call('SET', lock, value_of(want.owner, want.details, at), 'PX', whole(ms))
+      redis.call('SET', lock, value_of(want.owner, want.details, at), 'PXAT', whole(at + ms))
       local group = share_in(want.details) and open(new_lease(want.owner, want.details, at, ms), at)
       if group then let_in(group, at, caller) end
       warn(at, ms, LOOKOUTS)

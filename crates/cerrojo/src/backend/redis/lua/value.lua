@@ -3,6 +3,7 @@
 -- KEYS[1]  the lock: `OWNER SINCE DETAILS`, or in a foreign format `OWNER` alone; `OWNER!...` once it is broken
 --
 -- Each renewal raises the end of a lease. So the end serves as a version, which tells a current request from a late one.
+-- A grant sets it by PXAT, so that it is the end which the answer tells, however long the script takes.
 
 -- A renewal moves the end by at least so many ms. Two readings of the same end differ by less than half of that.
 local RISE = 10
@@ -29,11 +30,17 @@ local function now()
   return time[1] * 1000 + math.floor(time[2] / 1000)
 end
 
--- In ms of the server's clock.
+-- In ms of the server's clock. That may run on during a script, so the end is read again if the server has stood still meanwhile.
 local function ends()
-  local left = redis.call('PTTL', KEYS[1])
-  if left < 0 then return NEVER end
-  return now() + left
+  local at, left = now(), 0
+  for _ = 1, 10 do
+    local before = at
+    left = redis.call('PTTL', KEYS[1])
+    if left < 0 then return NEVER end
+    at = now()
+    if at - before <= 1 then break end
+  end
+  return at + left
 end
 
 -- Whether the lock, or a share with this end, still ends when the caller has seen it end. Empty: whenever that is.
@@ -43,7 +50,6 @@ end
 
 -- Answers the new end.
 local function prolong(ttl)
-  local left = math.max(ttl, redis.call('PTTL', KEYS[1]) + RISE)
-  redis.call('PEXPIRE', KEYS[1], left)
-  return now() + left
+  redis.call('PEXPIRE', KEYS[1], math.max(ttl, redis.call('PTTL', KEYS[1]) + RISE))
+  return ends()
 end
