@@ -3,7 +3,7 @@
 use std::{sync::Arc, thread, time::Duration};
 
 use cerrojo::{
-    ErrorKind,
+    ErrorKind, LockName, Share,
     backend::redis::{Redis, TICK},
     clock,
     spi::{Acquired, Backend, Lease, Request},
@@ -28,7 +28,8 @@ pub(crate) fn tests() -> Vec<Trial> {
         // Proves: bounded-cost
         test("connections_stay_one_over_many_cycles_and_faults", constant_connections),
         test("waiters_outlive_a_server_that_hangs", hung_waiters),
-        test("a_pause_inside_a_script_does_not_look_like_a_renewal", pauses_in_scripts),
+        test("a_pause_inside_a_script_does_not_look_like_a_renewal", paused_renewals),
+        test("a_pause_inside_a_script_leaves_no_key_without_an_expiry", paused_readers),
         Trial::test("a_store_outlives_the_runtime_that_was_dialing", dead_runtime),
     ]
 }
@@ -43,40 +44,58 @@ async fn far_server() -> Outcome {
     Ok(Redis::connect(&site.url("call_limit_ms=4400")).await.map(drop)?)
 }
 
-/// Calls pile up during each pause, so the next pause often hits a script.
-#[allow(clippy::disallowed_methods, reason = "the pauses are shorter than a timer's step")]
-async fn pauses_in_scripts() -> Outcome {
-    let site = Arc::new(Site::start()?);
+/// Sixteen clients repeat `work` with new names, while the server often stands still for 12 ms. Calls pile up during a pause, so the
+/// next one often hits a script. Each client has its own connection, because a batch is another script.
+#[allow(clippy::disallowed_methods, reason = "the server runs for less than a timer's step")]
+async fn with_pauses(site: &Arc<Site>, work: impl AsyncFn(&Redis, LockName) -> Outcome) -> Outcome {
     let url = format!("redis://{}?call_limit_ms=20000", site.server.address());
-    let pauses = tokio::task::spawn_blocking({
-        let site = Arc::clone(&site);
-        move || {
-            (0..400).try_for_each(|round| {
-                site.server.freeze()?;
-                thread::sleep(millis(7));
-                site.server.thaw()?;
-                thread::sleep(Duration::from_micros(round % 8 * 100));
-                std::io::Result::Ok(())
-            })
-        }
+    let paused = Arc::clone(site);
+    let pauses = tokio::task::spawn_blocking(move || {
+        (0..400).try_for_each(|round| {
+            paused.server.freeze()?;
+            thread::sleep(millis(12));
+            paused.server.thaw()?;
+            thread::sleep(Duration::from_micros(round % 8 * 100));
+            std::io::Result::Ok(())
+        })
     });
-    // Each has its own connection, because a batch is another script.
     let client = async |number| -> Outcome {
         let store = Redis::connect(&url).await?;
-        while !pauses.is_finished() {
-            let request = Request::new(format!("job/{number}").parse()?, ttl(120_000));
-            let Acquired::Granted(mut lease) = store.acquire(&request).await? else {
-                return Err("it is not free".into());
-            };
-            assert!(lease.is_unchanged().await?, "it looks renewed after its grant");
-            lease.renew().await?;
-            assert!(lease.is_unchanged().await?, "it looks renewed by another process");
-            lease.abandon().await?;
+        for round in (0..u64::MAX).take_while(|_| !pauses.is_finished()) {
+            work(&store, format!("job/{number}/{round}").parse()?).await?;
         }
         Ok(())
     };
     futures_util::future::try_join_all((0..16).map(client)).await?;
     Ok(pauses.await??)
+}
+
+async fn paused_renewals() -> Outcome {
+    with_pauses(&Arc::new(Site::start()?), async |store, name| {
+        let Acquired::Granted(mut lease) = store.acquire(&Request::new(name, ttl(120_000))).await?
+        else {
+            return Err("it is not free".into());
+        };
+        assert!(lease.is_unchanged().await?, "it looks renewed after its grant");
+        lease.renew().await?;
+        assert!(lease.is_unchanged().await?, "it looks renewed by another process");
+        Ok(lease.abandon().await?)
+    })
+    .await
+}
+
+async fn paused_readers() -> Outcome {
+    let site = Arc::new(Site::start()?);
+    with_pauses(&site, async |store, name| {
+        let request = Request::new(name, ttl(10)).with_share(Share::Shared);
+        assert!(matches!(store.acquire(&request).await?, Acquired::Granted(_)));
+        Ok(())
+    })
+    .await?;
+    let lasting = "for _, key in ipairs(redis.call('KEYS', '*')) do \
+        if redis.call('PTTL', key) == -1 then return key end end return 'none'";
+    assert_eq!(site.server.command(&["EVAL", lasting, "0"])?, "none");
+    Ok(())
 }
 
 async fn just_in_time() -> Outcome {

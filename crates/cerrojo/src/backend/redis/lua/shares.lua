@@ -62,10 +62,12 @@ local function save(group, ...)
   redis.call('HSET', shares, 'group', head, ...)
 end
 
--- The lock's key first, so that the others do not end before it.
+-- The other keys must not end before the lock's. Before Redis 7.2, PEXPIRE deletes a key whose time passes during that command,
+-- and the script's next write would make it anew, without an expiry. SET never does so, and the other keys get a second at least.
 local function expire(group, at)
-  local left = whole(math.max(group.till - at, 1))
-  for _, key in ipairs({lock, shares, order}) do redis.call('PEXPIRE', key, left) end
+  local left = math.max(group.till - at, 1)
+  redis.call('SET', lock, redis.call('GET', lock), 'PXAT', whole(at + left))
+  for _, key in ipairs({shares, order}) do redis.call('PEXPIRE', key, whole(math.max(left, 1000))) end
 end
 
 local function put(group, lease, at, ...)
@@ -162,7 +164,11 @@ end
 
 -- The first `count` holders: {ms left, value, the server's time} for each. It writes nothing.
 local function holders(held, group, at, count)
-  if not group then return held and {{redis.call('PTTL', lock), held, now()}} or {} end
+  if not held then return {} end
+  if not group then
+    local left, read_at = time_left()
+    return {{left, held, read_at}}
+  end
   local found, rank = {}, 0
   while #found < count do
     local entry = redis.call('ZRANGE', order, rank, rank, 'WITHSCORES')

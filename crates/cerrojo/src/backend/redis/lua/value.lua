@@ -30,17 +30,23 @@ local function now()
   return time[1] * 1000 + math.floor(time[2] / 1000)
 end
 
--- In ms of the server's clock. That may run on during a script, so the end is read again if the server has stood still meanwhile.
-local function ends()
+-- The lock's PTTL, and the time at which it was read. The clock may run on during a script, so both are read again if the server
+-- has stood still between them.
+local function time_left()
   local at, left = now(), 0
   for _ = 1, 10 do
     local before = at
     left = redis.call('PTTL', KEYS[1])
-    if left < 0 then return NEVER end
     at = now()
     if at - before <= 1 then break end
   end
-  return at + left
+  return left, at
+end
+
+-- In ms of the server's clock.
+local function ends()
+  local left, at = time_left()
+  return left < 0 and NEVER or at + left
 end
 
 -- Whether the lock, or a share with this end, still ends when the caller has seen it end. Empty: whenever that is.
