@@ -47,6 +47,7 @@ fn all() -> Vec<Trial> {
         scripts::a_break_now_hands_over_to_the_first_waiter,
         scripts::a_lock_that_an_earlier_version_hands_over_is_kept_and_released,
         shares::shares_have_keys_that_end_with_the_longest,
+        shares::shares_that_have_ended_do_not_free_the_group_of_another_prefix,
         shares::shares_follow_a_hand_over_by_an_earlier_version,
         shares::shares_that_an_earlier_version_handed_over_stay_shares_in_a_batch,
         shares::shares_end_with_a_break_by_an_earlier_version,

@@ -53,6 +53,24 @@ pub(crate) async fn shares_have_keys_that_end_with_the_longest(site: Site) -> Ou
     Ok(())
 }
 
+/// In a foreign format, clients with different prefixes share the lock's key, and its value does not say whose group it is.
+// Proves: other-clients
+pub(crate) async fn shares_that_have_ended_do_not_free_the_group_of_another_prefix(
+    site: Site,
+) -> Outcome {
+    let ours = site.locks_with("format=redis-py&prefix=ours").await?;
+    let theirs = site.locks_with("format=redis-py&prefix=theirs").await?;
+    let _ended = reader(&ours, 600_000).await?;
+    let end_it = "local shares = redis.call('KEYS', '*:shares')[1] \
+        local head = string.gsub(redis.call('HGET', shares, 'group'), '%d+$', '1') \
+        redis.call('HSET', shares, 'group', head) \
+        return redis.call('DEL', KEYS[1])";
+    assert_eq!(site.number(&["EVAL", end_it, "1", NAME])?, 1);
+    let live = reader(&theirs, 600_000).await?;
+    assert_eq!(kind(ours.try_acquire(NAME).await), Some(ErrorKind::Contended));
+    Ok(live.release().await?)
+}
+
 // Proves: other-clients
 pub(crate) async fn shares_follow_a_hand_over_by_an_earlier_version(site: Site) -> Outcome {
     site.hold_silently(60_000).await?;

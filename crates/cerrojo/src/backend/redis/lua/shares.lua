@@ -62,12 +62,13 @@ local function save(group, ...)
   redis.call('HSET', shares, 'group', head, ...)
 end
 
--- The other keys must not end before the lock's. Before Redis 7.2, PEXPIRE deletes a key whose time passes during that command,
--- and the script's next write would make it anew, without an expiry. SET never does so, and the other keys get a second at least.
+-- Before Redis 7.2, PEXPIRE deletes a key whose time passes during that command, and the script's next write makes it anew, without
+-- an expiry. SET never does so. The other keys get 2 ms at least, and not more: in a foreign format they could be taken for those
+-- of the next group.
 local function expire(group, at)
-  local left = math.max(group.till - at, 1)
-  redis.call('SET', lock, redis.call('GET', lock), 'PXAT', whole(at + left))
-  for _, key in ipairs({shares, order}) do redis.call('PEXPIRE', key, whole(math.max(left, 1000))) end
+  redis.call('SET', lock, redis.call('GET', lock), 'PXAT', whole(math.max(group.till, at + 1)))
+  local left = whole(math.max(group.till - now(), 2))
+  for _, key in ipairs({shares, order}) do redis.call('PEXPIRE', key, left) end
 end
 
 local function put(group, lease, at, ...)
@@ -123,11 +124,10 @@ local function settle(group, at)
     redis.call('DEL', shares)
     return nil
   end
-  if group.has_shrunk then
-    group.till, group.has_shrunk = tonumber(redis.call('ZRANGE', order, -1, -1, 'WITHSCORES')[2]), false
-    expire(group, at)
-  end
+  if group.has_shrunk then group.till = tonumber(redis.call('ZRANGE', order, -1, -1, 'WITHSCORES')[2]) end
   save(group)
+  if group.has_shrunk then expire(group, at) end
+  group.has_shrunk = false
   return group
 end
 
@@ -136,7 +136,8 @@ local function look(at)
   local held = redis.call('GET', lock)
   local group = group_of(held) or adopt(held, at)
   if not group then return held end
-  if group.till < at then return false end
+  -- A key that outlasts the shares may stand for a group with another prefix.
+  if group.till < at then return redis.call('PTTL', lock) > 0 and held end
   if group.first_end < at then
     for _, who in ipairs(redis.call('ZRANGE', order, 0, '(' .. whole(at), 'BYSCORE')) do drop(group, lease_of(held, group, who)) end
     settle(group, at)

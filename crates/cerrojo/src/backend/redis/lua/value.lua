@@ -46,7 +46,7 @@ end
 -- In ms of the server's clock.
 local function ends()
   local left, at = time_left()
-  return left < 0 and NEVER or at + left
+  return left == -1 and NEVER or at + left
 end
 
 -- Whether the lock, or a share with this end, still ends when the caller has seen it end. Empty: whenever that is.
