@@ -62,13 +62,13 @@ local function save(group, ...)
   redis.call('HSET', shares, 'group', head, ...)
 end
 
--- Before Redis 7.2, PEXPIRE deletes a key whose time passes during that command, and the script's next write makes it anew, without
--- an expiry. SET never does so. The other keys get 2 ms at least, and not more: in a foreign format they could be taken for those
--- of the next group.
+-- The lock's key comes last, so that the others are never taken for those of a later group. Before Redis 7.2, PEXPIRE deletes a key
+-- whose time passes during that command, and the script's next write makes it anew, without an expiry. SET never does so, and 2 ms
+-- outlast a tick of the clock.
 local function expire(group, at)
-  redis.call('SET', lock, redis.call('GET', lock), 'PXAT', whole(math.max(group.till, at + 1)))
-  local left = whole(math.max(group.till - now(), 2))
+  local left = whole(math.max(group.till - at, 2))
   for _, key in ipairs({shares, order}) do redis.call('PEXPIRE', key, left) end
+  redis.call('SET', lock, redis.call('GET', lock), 'PX', left)
 end
 
 local function put(group, lease, at, ...)
