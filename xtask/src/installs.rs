@@ -208,7 +208,7 @@ fn from_packages() -> Outcome {
     dist::pack_crates(&site.path("."))?;
     PUBLIC_CRATES.iter().try_for_each(|name| unpack_crate(&site, &format!("{name}-{VERSION}")))?;
     let patch = |name| format!("--config 'patch.crates-io.{name}.path=\"{name}-{VERSION}\"'");
-    let patch = ["cerrojo", "cerrojo-server"].map(patch).join(" ");
+    let patch = PUBLIC_CRATES.map(patch).join(" ");
     let quick = "--debug --config profile.dev.debug=false";
     site.run(&format!("cargo install {quick} --path cerrojo-cli-{VERSION} {patch}"))?;
     check_program(&site)?;
