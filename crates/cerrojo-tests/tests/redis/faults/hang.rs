@@ -30,6 +30,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("waiters_outlive_a_server_that_hangs", hung_waiters),
         test("a_pause_inside_a_script_does_not_look_like_a_renewal", paused_renewals),
         test("a_pause_inside_a_script_leaves_no_key_without_an_expiry", paused_readers),
+        test("a_pause_inside_a_script_leaves_no_key_that_outlasts_the_lock", paused_groups),
         Trial::test("a_store_outlives_the_runtime_that_was_dialing", dead_runtime),
     ]
 }
@@ -84,17 +85,36 @@ async fn paused_renewals() -> Outcome {
     .await
 }
 
-async fn paused_readers() -> Outcome {
+/// Leaves the keys of many groups of one reader.
+async fn readers_with_pauses(ttl_ms: u64) -> Outcome<Arc<Site>> {
     let site = Arc::new(Site::start()?);
     with_pauses(&site, async |store, name| {
-        let request = Request::new(name, ttl(10)).with_share(Share::Shared);
+        let request = Request::new(name, ttl(ttl_ms)).with_share(Share::Shared);
         assert!(matches!(store.acquire(&request).await?, Acquired::Granted(_)));
         Ok(())
     })
     .await?;
+    Ok(site)
+}
+
+async fn paused_readers() -> Outcome {
+    let site = readers_with_pauses(10).await?;
     let lasting = "for _, key in ipairs(redis.call('KEYS', '*')) do \
         if redis.call('PTTL', key) == -1 then return key end end return 'none'";
     assert_eq!(site.server.command(&["EVAL", lasting, "0"])?, "none");
+    Ok(())
+}
+
+/// The lock's key is read first, so time that passes in the script cannot make it look shorter.
+async fn paused_groups() -> Outcome {
+    let site = readers_with_pauses(600_000).await?;
+    let outlasting = "local found = 'no group' \
+        for _, key in ipairs(redis.call('KEYS', '*')) do \
+            local lock = string.match(key, '^(.*):shares$') or string.match(key, '^(.*):ends$') \
+            if lock and redis.call('PTTL', lock) < redis.call('PTTL', key) then return key end \
+            if lock then found = 'none' end \
+        end return found";
+    assert_eq!(site.server.command(&["EVAL", outlasting, "0"])?, "none");
     Ok(())
 }
 

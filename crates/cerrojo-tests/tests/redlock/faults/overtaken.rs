@@ -57,13 +57,16 @@ pub(crate) fn tests() -> Vec<Trial> {
     ]
 }
 
-/// A vote is asked for a second time by the script, which finds the owner's own.
+/// A vote is asked for a second time by the script, which finds the owner's own. A grant returns at a majority, so the test waits
+/// for the last node: there the renewal could overtake the first vote.
 async fn grant() -> Outcome {
     let two = Two::meet(Fleet::start(3)?).await?;
     let direct = two.site.past_proxy().await?;
-    let request = Request::new("a".parse()?, ttl(2_000));
+    let request = Request::new("a".parse()?, ttl(60_000));
     granted(&direct, &request).await?;
+    two.site.until_held_everywhere("a", request.owner()).await?;
     two.others.renew(request.name(), request.owner(), ttl(HOUR_MS)).await?;
+    two.stands().await?;
     granted(&direct, &request).await?;
     two.stands().await
 }
