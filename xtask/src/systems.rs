@@ -110,8 +110,10 @@ fn under_wine(is_wanted: fn(&str) -> bool, args: &[&str]) -> Outcome {
     let mut programs =
         programs::built_by(&mut for_wine(&format!("test --locked {CRATES} {TESTS}"))?)?;
     programs.retain(|program| is_wanted(&program.name));
+    let started_by =
+        [vec![with_servers], wine_words().iter().map(PathBuf::from).collect()].concat();
     let prepared = |program| Program {
-        started_by: vec![with_servers.clone(), "wine".into()],
+        started_by: started_by.clone(),
         variables: variables.clone(),
         args: args.iter().map(ToString::to_string).collect(),
         ..program
@@ -132,6 +134,18 @@ pub(crate) fn readme_under_wine() -> Outcome {
         .filter_map(|(name, value)| Some((name.into(), value?.into())))
         .collect::<Vec<_>>();
     installs::readme_under_wine(&cargo, &[variables, exports].concat())
+}
+
+/// What starts a program under Wine. Debian's Wine 8 does not reserve the address 0x7ffe0000, which it needs. Linux puts the heap
+/// there in about one process of 8,000, and that process fails to start, with error 1359. So addresses are not randomised, unless a
+/// container forbids that.
+fn wine_words() -> &'static [&'static str] {
+    let may_fix = Command::new("setarch").args(["-R", "true"]).output();
+    if may_fix.is_ok_and(|tried| tried.status.success()) {
+        &["setarch", "-R", "wine"]
+    } else {
+        &["wine"]
+    }
 }
 
 /// Installs Wine and MinGW, makes a Windows folder for Wine, and returns the variables that select it.
@@ -172,7 +186,10 @@ fn target_options() -> String {
 fn for_wine(words: &str) -> Result<Command, String> {
     let mut cargo = other_cargo(&[], &format!("{words} {}", target_options()))?;
     let runner = format!("CARGO_TARGET_{}_RUNNER", FOR_WINE.replace('-', "_").to_uppercase());
-    cargo.env("RUSTC_BOOTSTRAP", "1").env("CARGO_PROFILE_DEV_DEBUG", "false").env(runner, "wine");
+    cargo
+        .env("RUSTC_BOOTSTRAP", "1")
+        .env("CARGO_PROFILE_DEV_DEBUG", "false")
+        .env(runner, wine_words().join(" "));
     Ok(cargo)
 }
 
