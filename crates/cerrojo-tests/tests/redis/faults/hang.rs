@@ -90,7 +90,12 @@ async fn readers_with_pauses(ttl_ms: u64) -> Outcome<Arc<Site>> {
     let site = Arc::new(Site::start()?);
     with_pauses(&site, async |store, name| {
         let request = Request::new(name, ttl(ttl_ms)).with_share(Share::Shared);
-        assert!(matches!(store.acquire(&request).await?, Acquired::Granted(_)));
+        match store.acquire(&request).await {
+            Err(error) if format!("{error:?}").contains("the server stood still") => {
+                assert_eq!(error.kind(), ErrorKind::Indeterminate);
+            }
+            acquired => assert!(matches!(acquired?, Acquired::Granted(_))),
+        }
         Ok(())
     })
     .await?;

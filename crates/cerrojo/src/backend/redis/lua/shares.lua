@@ -63,12 +63,13 @@ local function save(group, ...)
 end
 
 -- The lock's key comes last, so that the others are never taken for those of a later group. Before Redis 7.2, PEXPIRE deletes a key
--- whose time passes during that command, and the script's next write makes it anew, without an expiry. SET never does so, and 2 ms
--- outlast a tick of the clock.
+-- whose time passes during that command; SET never does so, and 2 ms outlast a tick of the clock. After such a pause all shares have
+-- ended. The script stops then, because its next write would make the key anew, without the other shares and without an expiry.
 local function expire(group, at)
   local left = whole(math.max(group.till - at, 2))
   for _, key in ipairs({shares, order}) do redis.call('PEXPIRE', key, left) end
   redis.call('SET', lock, redis.call('GET', lock), 'PX', left)
+  if redis.call('EXISTS', shares, order) < 2 then error('the server stood still until all shares had ended') end
 end
 
 local function put(group, lease, at, ...)
