@@ -140,8 +140,8 @@ pub(crate) fn readme_under_wine() -> Outcome {
 /// there in about one process of 8,000, and that process fails to start, with error 1359. So addresses are not randomised, unless a
 /// container forbids that.
 fn wine_words() -> &'static [&'static str] {
-    let may_fix = Command::new("setarch").args(["-R", "true"]).output();
-    if may_fix.is_ok_and(|tried| tried.status.success()) {
+    let probe = Command::new("setarch").args(["-R", "true"]).output();
+    if probe.is_ok_and(|tried| tried.status.success()) {
         &["setarch", "-R", "wine"]
     } else {
         &["wine"]
@@ -158,7 +158,10 @@ fn wine() -> Result<Vec<(OsString, OsString)>, String> {
         ("WINEDLLOVERRIDES".into(), "mscoree,mshtml=".into()),
         ("WINEDEBUG".into(), "-all".into()),
     ];
-    process::run(Command::new("wine").args(["cmd", "/c", "exit"]).envs(variables.clone()))?;
+    let mut first_start = Command::new("env");
+    process::run(
+        first_start.args(wine_words()).args(["cmd", "/c", "exit"]).envs(variables.clone()),
+    )?;
     let mut compile = Command::new("x86_64-w64-mingw32-gcc");
     compile.args(["-shared", "-Wall", "-Wextra", "-Werror"]).arg(source("bcryptprimitives.c"));
     let library = prefix.join("drive_c/windows/system32/bcryptprimitives.dll");
