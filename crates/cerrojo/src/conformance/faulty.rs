@@ -433,6 +433,11 @@ impl<L: Lease> Lease for FaultyLease<L> {
         self.faults.pass(fault, self.inner.release(), drop).await
     }
 
+    async fn release_private(&mut self) -> Result<()> {
+        let fault = self.faults.called(Call::Release, self.owner);
+        self.faults.pass(fault, self.inner.release_private(), drop).await
+    }
+
     async fn abandon(&mut self) -> Result<()> {
         let fault = self.faults.called(Call::Release, self.owner);
         self.faults.pass(fault, self.inner.abandon(), drop).await

@@ -95,7 +95,11 @@ async fn attempt(record: &LeaseRecord, kept: &mut Kept) -> Result<()> {
         tell!(debug, lock = name.as_str(), ?answer, "release");
         ("release", answer)
     } else {
-        let answer = clock::within(CALL_LIMIT, kept.lease.release()).await;
+        let release = match record.published.is_given_out() {
+            true => kept.lease.release(),
+            false => kept.lease.release_private(),
+        };
+        let answer = clock::within(CALL_LIMIT, release).await;
         tell!(debug, lock = name.as_str(), released = matches!(answer, Ok(Ok(()))), "release");
         ("release", answer)
     };

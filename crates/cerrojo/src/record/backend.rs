@@ -284,6 +284,10 @@ impl<L: Lease> Lease for RecordedLease<L> {
         self.ask("release").end(self.lease.release().await, nothing)
     }
 
+    async fn release_private(&mut self) -> Result<()> {
+        self.ask("release").end(self.lease.release_private().await, nothing)
+    }
+
     async fn abandon(&mut self) -> Result<()> {
         self.ask("abandon").end(self.lease.abandon().await, nothing)
     }

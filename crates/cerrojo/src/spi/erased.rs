@@ -117,6 +117,9 @@ pub(crate) trait DynLease: Debug + Send + 'static {
     fn is_promised(&self) -> bool;
     fn renew(&mut self) -> BoxFuture<'_, Result<()>>;
     fn release(&mut self) -> BoxFuture<'_, Result<()>>;
+    fn release_private(&mut self) -> BoxFuture<'_, Result<()>>;
+    fn pass(&mut self) -> bool;
+    fn swap<'a>(&'a mut self, next: &'a Request) -> BoxFuture<'a, Result<bool>>;
     fn abandon(&mut self) -> BoxFuture<'_, Result<()>>;
     fn is_unchanged(&mut self) -> BoxFuture<'_, Result<bool>>;
     fn detach(&mut self) -> BoxFuture<'_, Result<()>>;
@@ -324,6 +327,18 @@ impl<L: Lease> DynLease for L {
 
     fn release(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(Lease::release(self))
+    }
+
+    fn release_private(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(Lease::release_private(self))
+    }
+
+    fn pass(&mut self) -> bool {
+        Lease::pass(self)
+    }
+
+    fn swap<'a>(&'a mut self, next: &'a Request) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(Lease::swap(self, next))
     }
 
     fn abandon(&mut self) -> BoxFuture<'_, Result<()>> {
@@ -558,6 +573,18 @@ impl<T: Token> Lease for ErasedLease<T> {
 
     async fn release(&mut self) -> Result<()> {
         self.0.release().await
+    }
+
+    async fn release_private(&mut self) -> Result<()> {
+        self.0.release_private().await
+    }
+
+    fn pass(&mut self) -> bool {
+        self.0.pass()
+    }
+
+    async fn swap(&mut self, next: &Request) -> Result<bool> {
+        self.0.swap(next).await
     }
 
     async fn abandon(&mut self) -> Result<()> {

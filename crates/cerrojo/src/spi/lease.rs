@@ -2,6 +2,7 @@
 
 use std::{fmt::Debug, time::Duration};
 
+use super::Request;
 use crate::{Error, ErrorKind, LockName, OwnerId, Result, Share, Token, Ttl, clock::Instant};
 
 /// One grant. Owns whatever keeps it alive: a connection, a session, an owner id.
@@ -91,6 +92,44 @@ pub trait Lease: Debug + Send + 'static {
     ///
     /// May be dropped at any await.
     fn release(&mut self) -> impl Future<Output = Result<()>> + Send;
+
+    /// [`Lease::release`] for a lease whose owner id no user has seen, so that no other process can have renewed it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lease::release`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any await.
+    fn release_private(&mut self) -> impl Future<Output = Result<()>> + Send {
+        self.release()
+    }
+
+    /// Gives the lease to one of its request's [successors](Request::successors), without a call. The store sees no change.
+    ///
+    /// After true, a fenced lease's [`grant`](Lease::grant) has a greater number. The store must have reserved that number for this
+    /// lease, as durably as a grant: every later grant of the name has a greater one. Default: true only for an approximate lease.
+    fn pass(&mut self) -> bool {
+        Self::Token::grant(None).is_some()
+    }
+
+    /// [`Lease::release_private`], in the same step in which `next` joins the back of the queue. `next` is an exclusive request for the
+    /// same name with the same TTL.
+    ///
+    /// True: nobody else waited, and this value is now the lease of `next`. After any other result the core calls
+    /// [`Backend::acquire`](super::Backend::acquire) with `next`, which finds its place or its grant. Default: it only releases.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lease::release`]. This value is then still the old lease.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any await.
+    fn swap(&mut self, _next: &Request) -> impl Future<Output = Result<bool>> + Send {
+        async { self.release_private().await.map(|()| false) }
+    }
 
     /// Releases a lost lease, unless it has changed since the store's last answer. Another process may have renewed it for the
     /// same owner.

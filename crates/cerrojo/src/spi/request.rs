@@ -92,6 +92,7 @@ pub struct Request {
     ttl: Ttl,
     wait: Wait,
     share: Share,
+    successors: u8,
     identity: Arc<Identity>,
     bound_to: BoundTo,
     is_delegated: bool,
@@ -114,6 +115,9 @@ struct Signals {
 pub struct CancelHandle(Arc<Signals>);
 
 impl Request {
+    /// With the first holder, a lease has at most 64.
+    pub(crate) const SUCCESSORS_MAX: u8 = 63;
+
     /// One attempt at `name`, by an owner that is new.
     #[must_use]
     pub fn new(name: LockName, ttl: Ttl) -> Self {
@@ -128,6 +132,7 @@ impl Request {
             ttl,
             wait: Wait::No,
             share: Share::Exclusive,
+            successors: 0,
             identity,
             bound_to: BoundTo::default(),
             is_delegated: false,
@@ -149,6 +154,13 @@ impl Request {
     #[must_use]
     pub fn with_share(mut self, share: Share) -> Self {
         self.share = share;
+        self
+    }
+
+    /// Sets the number of [successors](Request::successors), at most 63.
+    #[must_use]
+    pub fn with_successors(mut self, successors: u8) -> Self {
+        self.successors = successors.min(Self::SUCCESSORS_MAX);
         self
     }
 
@@ -249,6 +261,13 @@ impl Request {
     #[must_use]
     pub fn share(&self) -> Share {
         self.share
+    }
+
+    /// How many tasks of the same locker wait to have this lease [passed](super::Lease::pass) to them. A fenced store may reserve a token
+    /// for each, or for fewer. It is 0 unless the request is exclusive.
+    #[must_use]
+    pub fn successors(&self) -> u8 {
+        self.successors
     }
 
     /// How long to wait.
