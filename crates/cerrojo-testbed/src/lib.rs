@@ -24,7 +24,7 @@
 //! | [`KubeScheduler`] | a real client-go that competes for a Lease |
 //! | [`Certificates`] | a throw-away authority, a server's and a client's certificate |
 //! | [`Nginx`] | a private nginx in front of HTTP servers |
-//! | [`Proxy`] | a TCP proxy in front of a server: delays, holds, drops, cuts, resets, refuses, while it runs |
+//! | [`Proxy`] | a TCP proxy in front of a server: delays, holds, drops, cuts, resets, refuses, while it runs; counts round trips |
 //! | [`Relay`] | an HTTP proxy in front of a server: refuses, repeats or withholds single requests, or loses their answers |
 //! | [`Port`] | a free port that stays one's own while nobody listens on it |
 //! | [`Shared`] | a server that several tests use: started by the first, stopped with the last |
@@ -71,7 +71,7 @@ pub use nginx::Nginx;
 pub use port::Port;
 pub use postgres::{PgBouncer, PgBouncerBuilder, PostgresBackup, PostgresBuilder, PostgresServer};
 pub use process::Process;
-pub use proxy::{Bytes, Counts, Direction, Proxy};
+pub use proxy::{Bytes, Counts, Direction, Proxy, RoundTrips, fewest_round_trips};
 pub use redis::{
     ClusterReplica, MovingSlot, RedisBuilder, RedisClient, RedisCluster, RedisServer, Reply,
     Sentinels,

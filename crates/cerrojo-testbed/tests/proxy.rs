@@ -5,13 +5,15 @@ use std::{
     fs,
     io::{ErrorKind, Read, Write},
     net::{Shutdown, TcpListener, TcpStream},
+    pin::pin,
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
 use cerrojo_testbed::{
     Counts,
     Direction::{ToClient, ToServer},
-    Port, Proxy,
+    Port, Proxy, fewest_round_trips,
 };
 
 const LONG: Duration = Duration::from_secs(20);
@@ -350,4 +352,78 @@ fn it_rests_while_nobody_reads_and_while_all_is_swallowed() {
     writing.join().unwrap().unwrap();
     proxy.await_counts(LONG, |counts| counts.to_server.arrived == 24 << 20).unwrap();
     assert!(rests(&proxy), "swallowed");
+}
+
+/// Asserts that `operation` takes `expected` round trips. It gets two connections that are open already.
+#[track_caller]
+fn assert_round_trips(expected: u32, server: u16, operation: impl Fn(&Proxy, [TcpStream; 2])) {
+    let fewest = fewest_round_trips(expected, || async {
+        let proxy = Proxy::start(server).unwrap();
+        let streams = [client(&proxy), client(&proxy)];
+        // Copies keep the connections open, so their ends are no part of the count.
+        let _open = streams.each_ref().map(|stream| stream.try_clone().unwrap());
+        proxy.await_counts(LONG, |counts| counts.connections_open == 2).unwrap();
+        let round_trips = proxy.count_round_trips().unwrap();
+        operation(&proxy, streams);
+        round_trips.stop().unwrap()
+    });
+    assert_eq!(pin!(fewest).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(expected));
+}
+
+fn ask(stream: &mut TcpStream) {
+    stream.write_all(b"one").unwrap();
+    assert_eq!(hear(stream, 3), "one");
+}
+
+#[test]
+fn each_request_that_waits_for_a_reply_is_a_round_trip_on_whichever_connection() {
+    assert_round_trips(0, echo(), |_, _| {});
+    assert_round_trips(1, echo(), |_, [mut first, _]| ask(&mut first));
+    assert_round_trips(3, echo(), |_, [mut first, mut second]| {
+        ask(&mut first);
+        ask(&mut second);
+        ask(&mut first);
+    });
+}
+
+#[test]
+fn requests_that_do_not_wait_for_each_other_are_one_round_trip() {
+    assert_round_trips(1, echo(), |proxy, [mut first, mut second]| {
+        first.set_nodelay(true).unwrap();
+        first.write_all(b"one").unwrap();
+        proxy.await_counts(LONG, |counts| counts.to_client.arrived == 3).unwrap();
+        first.write_all(b"two").unwrap();
+        ask(&mut second);
+        assert_eq!(hear(&mut first, 6), "onetwo");
+    });
+}
+
+#[test]
+fn a_handshake_is_a_round_trip_and_two_at_once_are_one() {
+    assert_round_trips(2, echo(), |proxy, _| {
+        let [mut first, mut second] = [client(proxy), client(proxy)];
+        first.write_all(b"one").unwrap();
+        ask(&mut second);
+        assert_eq!(hear(&mut first, 3), "one");
+    });
+    assert_round_trips(4, echo(), |proxy, _| {
+        ask(&mut client(proxy));
+        ask(&mut client(proxy));
+    });
+}
+
+#[test]
+fn a_reply_that_nobody_waits_for_is_no_round_trip_and_passes_after_the_count() {
+    assert_round_trips(0, echo(), |proxy, [mut first, _]| {
+        first.write_all(b"one").unwrap();
+        proxy.await_counts(LONG, |counts| counts.to_client.arrived == 3).unwrap();
+    });
+    let proxy = Proxy::start(echo()).unwrap();
+    let round_trips = proxy.count_round_trips().unwrap();
+    assert!(proxy.count_round_trips().is_err());
+    let mut stream = client(&proxy);
+    stream.write_all(b"one").unwrap();
+    proxy.await_counts(LONG, |counts| counts.to_client.arrived == 3).unwrap();
+    drop(round_trips);
+    assert_eq!(hear(&mut stream, 3), "one");
 }

@@ -7,7 +7,7 @@
 use std::{
     io,
     net::{Ipv4Addr, Shutdown, SocketAddr, SocketAddrV4, TcpStream},
-    os::fd::AsFd,
+    os::fd::{AsFd, AsRawFd, RawFd},
     time::{Duration, Instant},
 };
 
@@ -17,13 +17,18 @@ use rustix::{
     net::{AddressFamily, SocketFlags, SocketType, connect, socket_with},
 };
 
-use super::pipe::{Flow, Pipe, Rule, Verdict};
+use super::{
+    pipe::{Flow, Pipe, Rule, Verdict},
+    round_trips::Lockstep,
+};
 
 /// The rules of both directions.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
     pub(super) to_server: Rule,
     pub(super) to_client: Rule,
+    /// There is one while round trips are counted.
+    pub(super) lockstep: Option<Lockstep>,
 }
 
 impl Rules {
@@ -79,13 +84,14 @@ impl Connection {
         dues.into_iter().flatten().min()
     }
 
-    /// Moves the bytes that can be moved, and returns whether the connection is still open.
-    pub(super) fn move_on(&mut self, rules: &mut Rules, now: Instant) -> bool {
-        if self.to_server.wants_to_read() {
+    /// Moves the bytes that can be moved, and returns whether the connection is still open. Only sockets that are `ready` are read.
+    pub(super) fn move_on(&mut self, rules: &mut Rules, ready: &[RawFd], now: Instant) -> bool {
+        if self.to_server.wants_to_read() && ready.contains(&self.client.as_raw_fd()) {
             self.to_server.read(&self.client, &mut rules.to_server, now);
         }
-        if self.to_client.wants_to_read() {
-            self.to_client.read(&self.server, &mut rules.to_client, now);
+        if self.to_client.wants_to_read() && ready.contains(&self.server.as_raw_fd()) {
+            let has_replied = self.to_client.read(&self.server, &mut rules.to_client, now);
+            self.to_client.awaits_round_trip |= has_replied && rules.lockstep.is_some();
         }
         let verdicts = [
             self.to_server.write(&self.server, &mut rules.to_server, now),
@@ -100,6 +106,20 @@ impl Connection {
             return false;
         }
         !(self.to_server.is_closed() && self.to_client.is_closed())
+    }
+
+    /// Keeps the first requests back for the round trip of TCP's handshake.
+    pub(super) fn await_handshake(&mut self) {
+        self.to_server.awaits_round_trip = true;
+    }
+
+    pub(super) fn awaits_round_trip(&self) -> bool {
+        self.to_server.awaits_round_trip || self.to_client.awaits_round_trip
+    }
+
+    pub(super) fn end_round_trip(&mut self) {
+        self.to_server.awaits_round_trip = false;
+        self.to_client.awaits_round_trip = false;
     }
 
     /// Keeps requests back, or lets them flow again.

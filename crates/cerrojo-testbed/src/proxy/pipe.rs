@@ -74,6 +74,8 @@ pub(super) struct Pipe {
     is_closed: bool,
     /// Whether this pipe is held, whatever the rule of its direction says.
     pub(super) is_stranded: bool,
+    /// Whether it is held until the round trip that is being counted ends.
+    pub(super) awaits_round_trip: bool,
 }
 
 impl Pipe {
@@ -83,7 +85,7 @@ impl Pipe {
 
     /// When there is something to write, if there is.
     pub(super) fn due(&self, rule: &Rule) -> Option<Instant> {
-        if rule.flow == Flow::Held || self.is_closed || self.is_stranded {
+        if rule.flow == Flow::Held || self.is_closed || self.is_stranded || self.awaits_round_trip {
             return None;
         }
         let end = self.end.filter(|_| rule.flow == Flow::Open);
@@ -94,8 +96,8 @@ impl Pipe {
         self.is_closed
     }
 
-    /// Takes what `from` has, at most one buffer full.
-    pub(super) fn read(&mut self, mut from: &TcpStream, rule: &mut Rule, now: Instant) {
+    /// Takes what `from` has, at most one buffer full, and returns whether there was anything.
+    pub(super) fn read(&mut self, mut from: &TcpStream, rule: &mut Rule, now: Instant) -> bool {
         let mut buffer = [0; READ_BYTES_MAX];
         let due = now + rule.delay;
         match from.read(&mut buffer) {
@@ -104,9 +106,10 @@ impl Pipe {
                 rule.bytes.arrived += as_count(length);
                 self.keep(buffer.get(..length).unwrap_or_default(), due);
             }
-            Err(error) if is_nothing_yet(&error) => {}
+            Err(error) if is_nothing_yet(&error) => return false,
             Err(_) => self.end = Some((End::Reset, due)),
         }
+        true
     }
 
     pub(super) fn keep(&mut self, bytes: &[u8], due: Instant) {

@@ -3,8 +3,9 @@
 use std::{
     fmt, io,
     net::{Ipv4Addr, TcpListener, TcpStream},
+    num::NonZero,
     os::{
-        fd::{AsFd, OwnedFd},
+        fd::{AsFd, AsRawFd, OwnedFd, RawFd},
         unix::net::UnixListener,
     },
     path::Path,
@@ -15,11 +16,13 @@ use std::{
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     net::{SocketFlags, accept_with},
+    thread::set_current_timer_slack,
 };
 
 use super::{
     connection::{Connection, Lobby, Reception, Rules},
     pipe::{Counts, Direction, Rule},
+    round_trips::Lockstep,
 };
 use crate::{port::Port, time::now};
 
@@ -61,21 +64,27 @@ impl Pump {
     }
 
     pub(super) fn run(&mut self, orders: &Receiver<Order>, bell: &OwnedFd) {
+        // By default Linux wakes a thread up to 50 µs late, which is a fifth of one way of a 0.5 ms round trip. If the call
+        // fails, delays are only less precise.
+        let _ = set_current_timer_slack(NonZero::new(1));
         while !self.has_ended {
-            if self.wait(bell).is_err() {
-                return;
+            let Ok(ready) = self.wait(bell) else { return };
+            if ready.contains(&bell.as_raw_fd()) {
+                silence(bell);
+                orders.try_iter().for_each(|order| order(self));
             }
-            silence(bell);
-            orders.try_iter().for_each(|order| order(self));
-            self.welcome();
+            if self.listener.as_ref().is_some_and(|it| ready.contains(&it.as_raw_fd())) {
+                self.welcome();
+            }
             self.admit();
-            self.move_all();
+            self.move_all(&ready);
+            self.keep_step();
             self.tell_watches();
         }
     }
 
-    /// Sleeps until there is something to do.
-    fn wait(&self, bell: &OwnedFd) -> io::Result<()> {
+    /// Sleeps until there is something to do, and returns the descriptors that are ready.
+    fn wait(&self, bell: &OwnedFd) -> io::Result<Vec<RawFd>> {
         let now = now();
         let mut wanted = vec![PollFd::new(bell, PollFlags::IN)];
         wanted.extend(self.listener.as_ref().map(|it| PollFd::new(it, PollFlags::IN)));
@@ -85,10 +94,13 @@ impl Pump {
             self.lobby.as_ref().filter(|_| self.rules.are_open()).and_then(|it| it.due(now));
         // Data that is due already waits for its socket.
         let next = due.chain(retry).filter(|due| *due > now).min();
+        let next = next.into_iter().chain(self.end_of_round_trip()).min();
         match poll(&mut wanted, timeout(next, now)?.as_ref()) {
-            Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
-            Err(error) => Err(error.into()),
+            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
         }
+        let ready = wanted.iter().filter(|it| !it.revents().is_empty());
+        Ok(ready.map(|it| it.as_fd().as_raw_fd()).collect())
     }
 
     fn welcome(&mut self) {
@@ -97,7 +109,15 @@ impl Pump {
             match &mut self.lobby {
                 Some(lobby) => lobby.enter(client, now()),
                 // A client for which there is no connection to the server is hung up on.
-                None => self.connections.extend(Connection::open(client, self.target)),
+                None => {
+                    let Ok(mut connection) = Connection::open(client, self.target) else {
+                        continue;
+                    };
+                    if self.rules.lockstep.is_some() {
+                        connection.await_handshake();
+                    }
+                    self.connections.push(connection);
+                }
             }
         }
     }
@@ -120,9 +140,41 @@ impl Pump {
         Ok(())
     }
 
-    fn move_all(&mut self) {
+    fn move_all(&mut self, ready: &[RawFd]) {
         let now = now();
-        self.connections.retain_mut(|connection| connection.move_on(&mut self.rules, now));
+        self.connections.retain_mut(|connection| connection.move_on(&mut self.rules, ready, now));
+    }
+
+    pub(super) fn start_counting(&mut self) -> io::Result<()> {
+        if self.rules.lockstep.is_some() {
+            return Err(io::Error::other("the proxy counts round trips already"));
+        }
+        self.rules.lockstep = Some(Lockstep::new(self.counts(), now()));
+        Ok(())
+    }
+
+    pub(super) fn stop_counting(&mut self) -> u32 {
+        self.connections.iter_mut().for_each(Connection::end_round_trip);
+        self.rules.lockstep.take().map_or(0, |lockstep| lockstep.round_trips)
+    }
+
+    /// When the round trip that is being counted ends, if anything waits for that.
+    fn end_of_round_trip(&self) -> Option<Instant> {
+        let lockstep = self.rules.lockstep.as_ref()?;
+        self.connections.iter().any(Connection::awaits_round_trip).then(|| lockstep.due())
+    }
+
+    /// Ends the round trip that is being counted, once the traffic is calm.
+    fn keep_step(&mut self) {
+        let (counts, now) = (self.counts(), now());
+        let Some(lockstep) = &mut self.rules.lockstep else { return };
+        lockstep.observe(counts, now);
+        if lockstep.due() <= now && self.connections.iter().any(Connection::awaits_round_trip) {
+            lockstep.round_trips += 1;
+            self.connections.iter_mut().for_each(Connection::end_round_trip);
+            // What was held leaves before a later reply can hold it again.
+            self.move_all(&[]);
+        }
     }
 
     fn tell_watches(&mut self) {
