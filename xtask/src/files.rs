@@ -23,6 +23,12 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Outcome {
     fs::copy(from, to).map(drop).map_err(at(from))
 }
 
+/// Waits until no other process has locked the file, and locks it until the result is dropped.
+pub(crate) fn lock(file: &Path) -> Result<fs::File, String> {
+    create_parent(file)?;
+    fs::File::create(file).and_then(|open| open.lock().map(|()| open)).map_err(at(file))
+}
+
 /// Leaves an empty folder.
 pub(crate) fn clear(folder: &Path) -> Outcome {
     if folder.exists() {

@@ -51,13 +51,6 @@ fn install_set((pins, place): (&str, &str)) -> Outcome {
     files::write(&stamp, &wanted)
 }
 
-/// Builds the Rust peers that are programs of their own.
-pub(crate) fn build() -> Outcome {
-    let manifest = "--manifest-path crates/cerrojo-bench/peers/distributed-lock/Cargo.toml";
-    let words = format!("build --release --locked {manifest} --target-dir target/peers/rust");
-    process::run(&mut process::cargo(&words))
-}
-
 fn pinned(pins: &Path) -> Result<String, String> {
     let texts = PINS.map(|file| read(&pins.join(file)));
     texts.into_iter().collect()

@@ -85,6 +85,54 @@ impl Release {
     }
 }
 
+/// The commit of the latest release.
+pub(crate) fn latest() -> &'static str {
+    RELEASES.last().map_or("HEAD", |release| release.commit)
+}
+
+/// Builds a commit's program with today's profile `fast`, unless it is built already with that profile and this compiler.
+pub(crate) fn fast_program(package: &str, program: &str, commit: &str) -> Result<PathBuf, String> {
+    let (root, mut git) = (process::root(), Command::new("git"));
+    git.args(["rev-parse", "--verify", "--short=12"]).arg(format!("{commit}^{{commit}}"));
+    let commit = process::output(git.current_dir(&root))?.trim().to_owned();
+    let manifest = files::read(&root.join("Cargo.toml"))?;
+    let profiles = split_at_profiles(&manifest).1;
+    let recipe =
+        process::output(Command::new("rustc").arg("--version").current_dir(&root))? + profiles;
+    let folder = root.join("target/released/fast");
+    // Two runs at once would replace each other's sources.
+    let _lock = files::lock(&folder.join("lock"))?;
+    let built = folder.join(format!("{program}@{commit}"));
+    let stamp = built.with_extension("recipe");
+    if files::read(&stamp).is_ok_and(|stamp| stamp == recipe) {
+        return Ok(built);
+    }
+    let sources = folder.join("sources");
+    unpack(&commit, &sources)?;
+    let theirs = files::read(&sources.join("Cargo.toml"))?;
+    files::write(&sources.join("Cargo.toml"), &[split_at_profiles(&theirs).0, profiles].concat())?;
+    let mut build = process::cargo(&format!("build --locked --profile fast -p {package}"));
+    // The working tree's build folder has most dependencies already. A wrapper becomes part of the file names of the workspace's own
+    // crates, so this one, which does nothing, keeps the commit's crates apart from those of the tree.
+    build.env("CARGO_BUILD_BUILD_DIR", build_folder()?).env("RUSTC_WORKSPACE_WRAPPER", "env");
+    process::run(build.args(["--target-dir", "target"]).current_dir(&sources))?;
+    files::copy(&sources.join("target/fast").join(program), &built)?;
+    files::write(&stamp, &recipe)?;
+    Ok(built)
+}
+
+/// The profiles stand last in the workspace's manifest.
+fn split_at_profiles(manifest: &str) -> (&str, &str) {
+    manifest.split_at(manifest.find("\n[profile.").unwrap_or(manifest.len()))
+}
+
+fn build_folder() -> Result<String, String> {
+    let metadata = process::output(&mut process::cargo("metadata --format-version 1 --no-deps"))?;
+    let metadata: serde_json::Value = serde_json::from_str(&metadata).map_err(|e| e.to_string())?;
+    let folder = metadata.get("build_directory").and_then(serde_json::Value::as_str);
+    Ok(folder.ok_or("cargo's metadata names no build folder")?.to_owned())
+}
+
 /// Replaces the contents of `folder` by the sources of a commit.
 pub(crate) fn unpack(commit: &str, folder: &Path) -> Outcome {
     files::clear(folder)?;

@@ -19,7 +19,7 @@ const { default: Redlock, ExecutionError } = require("redlock");
 const job = parsed();
 const clients = job.nodes.split(",").map(connect);
 const counter = job.counter && connect(job["counter-at"]);
-const locks = new Redlock(clients, { retryCount: clients.length > 1 || job.tries ? 0 : -1 });
+const locks = new Redlock(clients, { retryCount: clients.length > 1 ? 0 : -1 });
 // Each try in vain is an event; without a listener it would end the program.
 locks.on("error", () => {});
 
@@ -50,7 +50,7 @@ function parsed() {
   const numbers = { rounds: 1, tasks: 1, hold: 0, between: 0, ttl: 30_000 };
   const names = ["nodes", "name", "id", "counter", "counter-at", ...Object.keys(numbers)];
   const options = Object.fromEntries(names.map((name) => [name, text]));
-  const flags = { "own-names": { type: "boolean" }, tries: { type: "boolean" } };
+  const flags = { "own-names": { type: "boolean" } };
   const { values } = parseArgs({ options: { ...options, ...flags } });
   for (const [name, otherwise] of Object.entries(numbers)) {
     numbers[name] = Number(values[name] ?? otherwise);
@@ -69,10 +69,6 @@ async function takeTurns(task) {
   while (!over && cycles.length < job.rounds) {
     const asked = now();
     const lock = await take(name);
-    if (!lock) {
-      cycles.push([task, asked, 0, now()]);
-      continue;
-    }
     const acquired = now();
     await work();
     cycles.push([task, asked, acquired, now()]);
@@ -85,11 +81,10 @@ async function takeTurns(task) {
   return cycles;
 }
 
-// Null: a try that was refused.
 async function take(name) {
   while (true) {
     const lock = await locks.acquire([name], job.ttl).catch(refused);
-    if (lock || job.tries) {
+    if (lock) {
       return lock;
     }
     await sleep(100 + 200 * Math.random());

@@ -3,12 +3,11 @@
 //! The protocol is the same in every language. A worker prints `ready` when it is connected. A line on standard input
 //! starts its cycles. They stop at the end of standard input, or after the requested number of rounds. Then the worker
 //! prints all cycles as one line of JSON. A cycle is its task and three times: of the request, of the grant, and just
-//! before the release. Times are nanoseconds of a clock that all processes of that library share. For a refused attempt
-//! the second time is 0, and the third is the time of the refusal.
+//! before the release. Times are nanoseconds of a clock that all processes of that library share.
 
 use std::{
     path::Path,
-    sync::mpsc::{self, Receiver, TryRecvError},
+    sync::mpsc::{self, Receiver},
     time::Duration,
 };
 
@@ -42,8 +41,6 @@ pub struct Job {
     pub between_ms: u32,
     /// The locks' TTL.
     pub ttl_ms: u32,
-    /// Each cycle is one attempt, without waiting.
-    pub tries: bool,
     /// A counter that each cycle increments without synchronisation.
     pub counter: Option<Counter>,
     /// The format of keys and values that Cerrojo uses.
@@ -55,14 +52,8 @@ pub struct Job {
 pub enum Servers {
     /// Redis on these ports of 127.0.0.1; of several a majority has the lock.
     Redis(Vec<u16>),
-    /// A database of PostgreSQL, by its URL.
-    Postgres(String),
-    /// etcd, as `etcd://HOST:PORT`.
-    Etcd(String),
-    /// ZooKeeper, as `zookeeper://HOST:PORT,HOST:PORT`.
-    ZooKeeper(String),
-    /// No server: `memory:`, `local:FOLDER`, or the path of a file for `flock(2)`.
-    Embedded(String),
+    /// Any other store by its URL, or the path of a file for `flock(2)`.
+    Url(String),
 }
 
 /// A counter in a Redis server, which need not be one of the lock's servers.
@@ -74,7 +65,7 @@ pub struct Counter {
     pub key: String,
 }
 
-/// One acquire and its release, or one refused attempt.
+/// One acquire and its release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cycle {
     /// Which process of the fleet.
@@ -83,9 +74,9 @@ pub struct Cycle {
     pub task: u64,
     /// The time of the request, in nanoseconds.
     pub asked: u64,
-    /// The time of the grant, or 0 after a refusal.
+    /// The time of the grant.
     pub acquired: u64,
-    /// The time just before the release, or of the refusal.
+    /// The time just before the release.
     pub released: u64,
 }
 
@@ -106,46 +97,12 @@ impl Cycle {
     fn from_numbers(process: usize, [task, asked, acquired, released]: [u64; 4]) -> Self {
         Self { process, task, asked, acquired, released }
     }
-
-    /// Whether somebody else had the lock.
-    #[must_use]
-    pub fn was_refused(&self) -> bool {
-        self.acquired == 0
-    }
 }
 
 impl Job {
-    /// Cycles without an end, a pause, or anything to do, with a TTL of 30 s, on the Redis servers of those ports.
+    /// Cycles without an end, a pause, or anything to do, with a TTL of 30 s.
     #[must_use]
-    pub fn new(nodes: &[u16], name: &str) -> Self {
-        Self::on(Servers::Redis(nodes.to_vec()), name)
-    }
-
-    /// Like [`Job::new`], in a database of PostgreSQL.
-    #[must_use]
-    pub fn in_database(url: &str, name: &str) -> Self {
-        Self::on(Servers::Postgres(url.to_owned()), name)
-    }
-
-    /// Like [`Job::new`], in etcd.
-    #[must_use]
-    pub fn in_etcd(url: &str, name: &str) -> Self {
-        Self::on(Servers::Etcd(url.to_owned()), name)
-    }
-
-    /// Like [`Job::new`], in ZooKeeper.
-    #[must_use]
-    pub fn in_zookeeper(url: &str, name: &str) -> Self {
-        Self::on(Servers::ZooKeeper(url.to_owned()), name)
-    }
-
-    /// Like [`Job::new`], without a server; see [`Servers::Embedded`].
-    #[must_use]
-    pub fn embedded(url: &str, name: &str) -> Self {
-        Self::on(Servers::Embedded(url.to_owned()), name)
-    }
-
-    fn on(servers: Servers, name: &str) -> Self {
+    pub fn new(servers: Servers, name: &str) -> Self {
         Self {
             servers,
             name: name.to_owned(),
@@ -156,7 +113,6 @@ impl Job {
             hold_ms: 0,
             between_ms: 0,
             ttl_ms: 30_000,
-            tries: false,
             counter: None,
             format: None,
         }
@@ -171,7 +127,6 @@ impl Job {
         words.extend(format.map(|format| format!("--format={format}")));
         words.extend(self.own_names.then(|| "--own-names".to_owned()));
         words.extend(self.shared.then(|| "--shared".to_owned()));
-        words.extend(self.tries.then(|| "--tries".to_owned()));
         words
     }
 
@@ -193,9 +148,7 @@ impl Servers {
                 let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
                 format!("--nodes={}", ports.join(","))
             }
-            Self::Postgres(url) | Self::Etcd(url) | Self::ZooKeeper(url) | Self::Embedded(url) => {
-                format!("--url={url}")
-            }
+            Self::Url(url) => format!("--url={url}"),
         }
     }
 }
@@ -226,15 +179,6 @@ impl Fleet {
     /// If a worker has ended.
     pub fn go(&mut self) -> Result<()> {
         self.members.iter_mut().try_for_each(|member| Ok(member.worker.send("go")?))
-    }
-
-    /// Checks that all workers still take turns.
-    ///
-    /// # Errors
-    ///
-    /// If a worker has ended or has printed its result.
-    pub fn check(&self) -> Result<()> {
-        self.members.iter().try_for_each(Member::check)
     }
 
     /// The ids of the processes.
@@ -279,13 +223,6 @@ impl Member {
         }
     }
 
-    fn check(&self) -> Result<()> {
-        match self.output.try_recv() {
-            Err(TryRecvError::Empty) => Ok(()),
-            _ => Err(format!("a process with {} has ended", self.peer).into()),
-        }
-    }
-
     fn cycles(&self, process: usize) -> Result<Vec<Cycle>> {
         let cycles: Vec<_> = serde_json::from_str(&self.line()?)?;
         Ok(cycles.into_iter().map(|numbers| Cycle::from_numbers(process, numbers)).collect())
@@ -318,21 +255,19 @@ mod tests {
 
     #[test]
     fn only_ours_is_told_of_a_format() {
-        let job = Job { format: Some("rslock".to_owned()), ..Job::new(&[1], "n") };
+        let job =
+            Job { format: Some("rslock".to_owned()), ..Job::new(Servers::Redis(vec![1]), "n") };
         let is_passed = |peer| job.words(peer).contains(&"--format=rslock".to_owned());
         assert!(is_passed(Peer::Ours) && !is_passed(Peer::Rslock));
     }
 
     #[test]
-    fn a_worker_is_told_where_the_locks_are() {
-        let is_passed = |job: &Job, word: &str| job.words(Peer::Ours).contains(&word.to_owned());
-        assert!(is_passed(&Job::new(&[1, 2], "n"), "--nodes=1,2"));
-        assert!(is_passed(&Job::in_database("postgres://h/d", "n"), "--url=postgres://h/d"));
-    }
-
-    #[test]
     fn a_worker_that_ends_early_is_an_error() {
-        let started = Fleet::start(Path::new("/bin/false"), &[Peer::Ours], &Job::new(&[1], "n"));
+        let started = Fleet::start(
+            Path::new("/bin/false"),
+            &[Peer::Ours],
+            &Job::new(Servers::Redis(vec![1]), "n"),
+        );
         assert!(started.unwrap_err().to_string().contains("ours"));
     }
 }

@@ -1,9 +1,8 @@
 //! The worker for the Rust libraries. It follows the protocol of [`cerrojo_bench::fleet`].
 
 pub(crate) mod etcd;
-mod job;
+mod http;
 mod locks;
-mod redis;
 mod sql;
 mod zookeeper;
 
@@ -15,13 +14,48 @@ use std::{
     time::Duration,
 };
 
-use ::redis::{AsyncCommands, aio::MultiplexedConnection};
 use cerrojo::{Instant, clock};
+use cerrojo_bench::peer::Peer;
+use redis::{AsyncCommands, AsyncConnectionConfig, aio::MultiplexedConnection};
 use tokio::task::JoinSet;
 
-pub(crate) use self::job::Job;
-use self::locks::{Held, Locks};
+use self::locks::Locks;
 use crate::{Result, stdio, store};
+
+/// What one worker does; see [`cerrojo_bench::fleet::Job`].
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Job {
+    /// The library.
+    peer: Peer,
+    #[arg(long, value_delimiter = ',')]
+    nodes: Vec<u16>,
+    #[arg(long)]
+    url: Option<String>,
+    #[arg(long)]
+    name: String,
+    #[arg(long)]
+    own_names: bool,
+    #[arg(long)]
+    shared: bool,
+    #[arg(long)]
+    tasks: u32,
+    #[arg(long)]
+    rounds: usize,
+    #[arg(long)]
+    hold: u64,
+    #[arg(long)]
+    between: u64,
+    #[arg(long)]
+    ttl: u64,
+    #[arg(long)]
+    id: String,
+    #[arg(long, requires = "counter_at")]
+    counter: Option<String>,
+    #[arg(long)]
+    counter_at: Option<u16>,
+    #[arg(long)]
+    format: Option<String>,
+}
 
 /// A counter in a Redis server, and the id of its writer.
 #[derive(Clone)]
@@ -69,24 +103,18 @@ async fn run_cycles(
     let mut cycles = Vec::new();
     while cycles.len() < job.rounds && !over.load(Ordering::Relaxed) {
         let asked = now();
-        let Some(held) = take(&locks, &job, &name).await? else {
-            cycles.push([task.into(), asked, 0, now()]);
-            continue;
-        };
+        let held = locks.acquire(&name, job.ttl).await?;
         let acquired = now();
         work(counter.clone(), job.hold).await?;
         cycles.push([task.into(), asked, acquired, now()]);
-        locks.release(held).await?;
+        locks.release(&name, held).await?;
         pause(job.between).await;
     }
     Ok(cycles)
 }
 
-async fn take(locks: &Locks, job: &Job, name: &str) -> Result<Option<Held>> {
-    if job.tries {
-        return locks.try_acquire(name, job.ttl).await;
-    }
-    Ok(Some(locks.acquire(name, job.ttl).await?))
+fn redis_url(port: u16) -> String {
+    format!("redis://127.0.0.1:{port}")
 }
 
 fn now() -> u64 {
@@ -115,8 +143,12 @@ impl Counter {
         let (Some(key), Some(port)) = (&job.counter, job.counter_at) else {
             return Ok(None);
         };
-        let (key, id, connection) = (key.clone(), job.id.clone(), redis::connect(port).await?);
-        Ok(Some(Self { key, id, connection }))
+        // The fleet's timeout covers its workers.
+        let patient =
+            AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None);
+        let client = redis::Client::open(redis_url(port))?;
+        let connection = client.get_multiplexed_async_connection_with_config(&patient).await?;
+        Ok(Some(Self { key: key.clone(), id: job.id.clone(), connection }))
     }
 
     /// An unsynchronised read and write: only the lock makes it correct.

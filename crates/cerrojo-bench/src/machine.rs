@@ -10,22 +10,18 @@ use serde::Serialize;
 
 use crate::Result;
 
-/// Crates whose versions matter to the figures, and the lock file that says what was linked: of this build, and of the
-/// peer that is a program of its own.
-const CRATES: [(&str, &[&str]); 2] = [
-    (
-        include_str!("../../../Cargo.lock"),
-        &["cerrojo", "tokio", "rusqlite", "libsqlite3-sys", "redis", "rslock", "tokio-postgres"],
-    ),
-    (include_str!("../peers/distributed-lock/Cargo.lock"), &["distributed-lock-postgres", "sqlx"]),
-];
+/// The crates whose versions matter to the figures, and the file that says which were linked.
+const CRATES: [&str; 7] =
+    ["cerrojo", "tokio", "rusqlite", "libsqlite3-sys", "redis", "rslock", "tokio-postgres"];
+const LOCK_FILE: &str = include_str!("../../../Cargo.lock");
 
 /// Servers, each by a program that comes with it.
 const PROGRAMS: [(&str, &str); 3] =
     [("redis-server", "redis-server"), ("PostgreSQL", "pgbench"), ("etcd", "etcd")];
 const JARS: [(&str, &str); 2] = [("ZooKeeper", "zookeeper"), ("Curator", "curator-recipes")];
 
-/// The versions of the peers in Python and JavaScript.
+/// The peers in Python and JavaScript, and the files that pin their versions among those of other packages.
+const PACKAGES: [&str; 5] = ["redis", "python-redis-lock", "kazoo", "redlock", "ioredis"];
 const PYTHON: &str = include_str!("../peers/requirements.txt");
 const NODE: &str = include_str!("../peers/package.json");
 
@@ -77,12 +73,12 @@ fn mount(line: &str) -> Option<(&str, &str)> {
 
 /// The versions of the linked crates, the installed servers and the pinned peers.
 fn versions() -> Result<Vec<(String, String)>> {
-    let crates = CRATES
-        .iter()
-        .flat_map(|(lock_file, names)| names.iter().filter_map(|name| version_of(lock_file, name)));
+    let crates = CRATES.into_iter().filter_map(version_of);
     let servers = PROGRAMS.into_iter().filter_map(program).chain(JARS.into_iter().filter_map(jar));
     let python = PYTHON.lines().filter_map(|line| line.split(';').next()?.split_once("=="));
-    let python = python.map(|(name, version)| (format!("{name} (Python)"), version.to_owned()));
+    let python = python
+        .filter(|(name, _)| PACKAGES.contains(name))
+        .map(|(name, version)| (format!("{name} (Python)"), version.to_owned()));
     Ok(crates.chain(servers).chain(python).chain(node_versions()?).collect())
 }
 
@@ -115,14 +111,14 @@ fn is_version(word: &str) -> bool {
 fn node_versions() -> Result<Vec<(String, String)>> {
     let package: serde_json::Value = serde_json::from_str(NODE)?;
     let pinned = package.get("dependencies").and_then(serde_json::Value::as_object);
-    let pinned = pinned.into_iter().flatten();
+    let pinned = pinned.into_iter().flatten().filter(|(name, _)| PACKAGES.contains(&name.as_str()));
     let versions = pinned.filter_map(|(name, version)| Some((name, version.as_str()?)));
     Ok(versions.map(|(name, version)| (format!("{name} (Node)"), version.to_owned())).collect())
 }
 
-fn version_of(lock_file: &str, name: &str) -> Option<(String, String)> {
+fn version_of(name: &str) -> Option<(String, String)> {
     let start = format!("name = \"{name}\"\nversion = \"");
-    let (_, rest) = lock_file.split_once(&start)?;
+    let (_, rest) = LOCK_FILE.split_once(&start)?;
     let (version, _) = rest.split_once('"')?;
     Some((name.to_owned(), version.to_owned()))
 }
@@ -162,9 +158,7 @@ mod tests {
     #[test]
     fn knows_the_versions_it_was_built_with() {
         let own = env!("CARGO_PKG_VERSION").to_owned();
-        let [(own_build, _), (peer, _)] = CRATES;
-        assert_eq!(version_of(own_build, "cerrojo"), Some(("cerrojo".to_owned(), own)));
-        assert_eq!(version_of(own_build, "no-such-crate"), None);
-        assert!(version_of(peer, "sqlx").is_some());
+        assert_eq!(version_of("cerrojo"), Some(("cerrojo".to_owned(), own)));
+        assert_eq!(version_of("no-such-crate"), None);
     }
 }

@@ -1,33 +1,34 @@
-//! Measures Cerrojo beside other systems, in interleaved rounds of one run.
+//! Measures Cerrojo beside other systems, in alternating rounds of one run.
 //!
-//! The program prints medians, their spread and ratios to a baseline, next to our aims. No time makes it fail, but a
-//! safety violation does: a lost update, an overlap or a falling token gives exit code 1.
+//! The program prints medians and ratios. No time makes it fail, but a safety violation does: a lost update, an overlap or a
+//! falling token gives exit code 1.
 
-mod aim;
 mod args;
+mod chart;
 mod fleet_worker;
 mod harness;
-mod holds;
 mod load;
 mod machine;
 mod questions;
 mod report;
+mod server;
 mod stats;
 mod stdio;
 mod store;
 mod worker;
 
-use std::{error::Error, process::ExitCode};
+use std::{error::Error, fs, process::ExitCode};
 
 use cerrojo_bench::{Result, process};
 use clap::Parser;
 
-use crate::{args::Args, harness::Outcome, report::Report};
+use crate::{args::Args, harness::Outcome, stdio::print_line};
 
 fn main() -> ExitCode {
     let args = Args::parse();
     let done = match &args.role {
         Some(role) => worker::run(role).map(|()| true),
+        None if args.needs => questions::needs(&args).and_then(|it| print_line(&it)).map(|()| true),
         None => measure(&args),
     };
     match done {
@@ -45,14 +46,22 @@ fn fail(error: &dyn Error) -> ExitCode {
 
 /// Asks the questions; true when nothing unsafe was seen and every contestant could be measured.
 fn measure(args: &Args) -> Result<bool> {
-    let questions = questions::matching(args)?;
-    let mut report = Report::new(machine::describe(args.folder())?);
-    report.print_machine()?;
+    let (questions, machine) = (questions::chosen(args)?, machine::describe(args.folder())?);
+    print_line(&machine.to_string())?;
+    let mut outcomes = Vec::new();
     for question in questions {
         let outcome = harness::ask(question, args)?;
-        report::print(&outcome)?;
-        report.outcomes.push(outcome);
+        print_line(&report::of(&outcome))?;
+        outcomes.push(outcome);
     }
-    report.write(args.json.as_deref())?;
-    Ok(report.outcomes.iter().all(Outcome::is_good))
+    if let Some(file) = &args.json {
+        let all = serde_json::json!({ "machine": machine, "outcomes": outcomes });
+        fs::write(file, serde_json::to_vec_pretty(&all)?)?;
+    }
+    if let Some(chart) = chart::of(&outcomes) {
+        let file = args.chart()?;
+        fs::write(&file, chart)?;
+        print_line(&format!("\nThe chart is in {}.", file.display()))?;
+    }
+    Ok(outcomes.iter().all(Outcome::is_good))
 }

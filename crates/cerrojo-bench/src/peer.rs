@@ -11,9 +11,10 @@ use std::{
 pub enum Peer {
     /// Cerrojo.
     Ours,
-    /// `SET NX PX` and compare-and-delete as two scripts on one connection: the minimum cost of a cycle. It does not
-    /// wait.
-    Raw,
+    /// `cerrojo serve`, asked by a plain HTTP/1.1 client.
+    Serve,
+    /// The HTTP gateway of etcd, asked by the same client.
+    Gateway,
     /// The crate rslock.
     Rslock,
     /// The lock of redis-py.
@@ -32,12 +33,8 @@ pub enum Peer {
     Serializable,
     /// `SELECT FOR UPDATE` of one row in PostgreSQL. The transaction stays open until the release.
     RowLock,
-    /// The crate distributed-lock, in PostgreSQL.
-    DistributedLock,
     /// The Lock RPC of etcd, on one connection and with a lease for each task.
     LockRpc,
-    /// `etcdctl lock`, a process for each cycle.
-    Etcdctl,
     /// The InterProcessMutex of Curator, in ZooKeeper.
     Curator,
     /// The lock of kazoo, in ZooKeeper.
@@ -64,15 +61,14 @@ enum Program {
     Node(&'static str),
     /// A class that is compiled when it is run, and the library.
     Java(&'static str, &'static str),
-    /// A crate of its own, built by `cargo xtask bench`.
-    Built(&'static str),
 }
 
 impl Peer {
     fn program(self) -> Program {
         match self {
             Self::Ours => Program::Own("ours"),
-            Self::Raw => Program::Own("raw"),
+            Self::Serve => Program::Own("serve"),
+            Self::Gateway => Program::Own("gateway"),
             Self::Rslock => Program::Own("rslock"),
             Self::RedisPy => Program::Python("redis_py.py", "redis"),
             Self::NodeRedlock => Program::Node("node_redlock.mjs"),
@@ -82,9 +78,7 @@ impl Peer {
             Self::TransactionAdvisory => Program::Own("transaction-advisory"),
             Self::Serializable => Program::Own("serializable"),
             Self::RowLock => Program::Own("row-lock"),
-            Self::DistributedLock => Program::Built("distributed-lock-peer"),
             Self::LockRpc => Program::Own("lock-rpc"),
-            Self::Etcdctl => Program::Own("etcdctl"),
             Self::Curator => Program::Java("Curator.java", "curator-recipes.jar"),
             Self::Kazoo => Program::Python("kazoo_lock.py", "kazoo"),
             Self::Recipe => Program::Own("recipe"),
@@ -99,7 +93,8 @@ impl Peer {
     pub fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",
-            Self::Raw => "raw scripts",
+            Self::Serve => "serve",
+            Self::Gateway => "gateway",
             Self::Rslock => "rslock",
             Self::RedisPy => "redis-py",
             Self::NodeRedlock => "node-redlock",
@@ -109,9 +104,7 @@ impl Peer {
             Self::TransactionAdvisory => "transaction advisory",
             Self::Serializable => "serializable",
             Self::RowLock => "row lock",
-            Self::DistributedLock => "distributed-lock",
             Self::LockRpc => "lock rpc",
-            Self::Etcdctl => "etcdctl lock",
             Self::Curator => "curator",
             Self::Kazoo => "kazoo",
             Self::Recipe => "recipe",
@@ -124,15 +117,13 @@ impl Peer {
     /// The reason why the peer cannot run here, if any.
     #[must_use]
     pub fn missing(self) -> Option<String> {
-        let (wanted, chore) = match self.program() {
+        let wanted = match self.program() {
             Program::Own(_) => return None,
-            Program::Python(_, package) => (python_packages().join(package), "test"),
-            Program::Node(_) => (node_packages().join("redlock"), "test"),
-            Program::Java(_, library) => (java_libraries().join(library), "test"),
-            Program::Built(name) => (built_programs().join(name), "bench"),
+            Program::Python(_, package) => python_packages().join(package),
+            Program::Node(_) => node_packages().join("redlock"),
+            Program::Java(_, library) => java_libraries().join(library),
         };
-        let missing = !wanted.exists();
-        missing.then(|| format!("{self} is not installed; `cargo xtask {chore}` does it"))
+        (!wanted.exists()).then(|| format!("{self} is not installed; `cargo xtask test` does it"))
     }
 
     /// The peer's command, without the job's arguments. `own` is the program of this package.
@@ -155,7 +146,6 @@ impl Peer {
                 command
             }
             Program::Java(file, library) => java(&scripts().join(file), library),
-            Program::Built(name) => Command::new(built_programs().join(name)),
         }
     }
 }
@@ -195,8 +185,4 @@ fn java(file: &Path, library: &str) -> Command {
     command.args(["-Xmx96m", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-XX:TieredStopAtLevel=1"]);
     command.arg("-cp").arg(format!("{library}:{silence}")).arg(file);
     command
-}
-
-fn built_programs() -> PathBuf {
-    package().join("../../target/peers/rust/release")
 }

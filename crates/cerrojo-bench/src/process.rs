@@ -1,16 +1,15 @@
 //! Worker processes, and their use of CPU and memory.
 
 use std::{
+    collections::BTreeMap,
     fs,
     io::{BufRead, BufReader, Write},
+    path::{Path, PathBuf},
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
     sync::mpsc::Sender,
 };
 
 use crate::Result;
-
-/// Clock ticks a second in `/proc`: 100 on every architecture that Rust's Linux targets have.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A process that works for us; killed when dropped.
 #[derive(Debug)]
@@ -30,16 +29,7 @@ pub struct OutputLine {
 }
 
 impl Worker {
-    /// Starts this program again in another role. Its output goes to `output`.
-    ///
-    /// # Errors
-    ///
-    /// If the process cannot be started.
-    pub fn start(role: &[&str], output: Sender<OutputLine>) -> Result<Self> {
-        Self::spawn(Command::new(std::env::current_exe()?).args(role), output)
-    }
-
-    /// Starts any program. Its output goes to `output`.
+    /// Starts a program. Its output goes to `output`.
     ///
     /// # Errors
     ///
@@ -89,15 +79,32 @@ fn pass_on(pid: u32, stdout: ChildStdout, output: &Sender<OutputLine>) {
         lines.map(|line| output.send(OutputLine { pid, line })).all(|sent| sent.is_ok());
 }
 
-/// Seconds of CPU that all threads of a process have used, and its children that have ended.
-///
-/// # Errors
-///
-/// When there is no such process.
-pub fn cpu_seconds(pid: u32) -> Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let ticks = cpu_ticks(&stat).ok_or("/proc/PID/stat is not as expected")?;
-    Ok(ticks / TICKS_PER_SECOND)
+/// The seconds of CPU that each thread of some processes has used so far, and each thread of their descendants.
+#[derive(Debug)]
+pub struct Cpu(BTreeMap<PathBuf, f64>);
+
+impl Cpu {
+    /// Reads the scheduler's counters, which have nanoseconds. Threads that have ended are left out.
+    #[must_use]
+    pub fn of(pids: &[u32]) -> Self {
+        let (mut threads, mut pids) = (BTreeMap::new(), pids.to_vec());
+        while let Some(pid) = pids.pop() {
+            for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten()
+            {
+                let thread = thread.path();
+                let children = fs::read_to_string(thread.join("children")).unwrap_or_default();
+                pids.extend(children.split_whitespace().filter_map(|pid| pid.parse::<u32>().ok()));
+                threads.extend(cpu_seconds(&thread).ok().map(|seconds| (thread, seconds)));
+            }
+        }
+        Self(threads)
+    }
+
+    /// The CPU time between two readings, without that of threads which ended between them.
+    #[must_use]
+    pub fn seconds_since(&self, before: &Self) -> f64 {
+        self.0.iter().map(|(thread, now)| now - before.0.get(thread).unwrap_or(&0.0)).sum()
+    }
 }
 
 /// Seconds of CPU that the living threads of this process have used, to the nanosecond.
@@ -106,19 +113,12 @@ pub fn cpu_seconds(pid: u32) -> Result<f64> {
 ///
 /// If /proc cannot be read.
 pub fn own_cpu_seconds() -> Result<f64> {
-    let mut nanos = 0.0;
-    for thread in fs::read_dir("/proc/self/task")? {
-        let output = fs::read_to_string(thread?.path().join("schedstat"))?;
-        nanos += output.split(' ').next().unwrap_or_default().parse::<f64>()?;
-    }
-    Ok(nanos / 1e9)
+    fs::read_dir("/proc/self/task")?.map(|thread| cpu_seconds(&thread?.path())).sum()
 }
 
-/// The name may hold spaces and brackets; the times of user and system, and those of children, are the 12th to 15th field after it.
-fn cpu_ticks(stat: &str) -> Option<f64> {
-    let (_, fields) = stat.rsplit_once(')')?;
-    let times = fields.split_whitespace().skip(11).take(4).map(str::parse::<f64>);
-    Some(times.collect::<Result<Vec<_>, _>>().ok()?.iter().sum())
+fn cpu_seconds(thread: &Path) -> Result<f64> {
+    let counters = fs::read_to_string(thread.join("schedstat"))?;
+    Ok(counters.split(' ').next().unwrap_or_default().parse::<f64>()? / 1e9)
 }
 
 /// Bytes of this process that are in memory.
@@ -138,14 +138,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_times_behind_a_hostile_name() {
-        let stat = "7 (a) b (c) S 1 7 7 0 -1 4194304 100 0 0 0 31 11 5 2 20 0 1 0 5 1 1";
-        assert_eq!(cpu_ticks(stat), Some(49.0));
-    }
-
-    #[test]
-    fn this_process_has_memory_and_time() {
-        assert!(resident_bytes().unwrap() > 0.0);
-        assert!(cpu_seconds(std::process::id()).unwrap() >= 0.0);
+    fn the_cpu_of_a_process_includes_that_of_its_children() {
+        let (sender, output) = std::sync::mpsc::channel();
+        let mut shell = Command::new("sh");
+        let shell = Worker::spawn(shell.args(["-c", "(echo; exec cat); :"]), sender).unwrap();
+        output.recv().unwrap();
+        let cpu = Cpu::of(&[shell.pid()]);
+        assert_eq!(cpu.0.len(), 2);
+        assert!(cpu.seconds_since(&Cpu::of(&[])) > 0.0);
+        assert_eq!(cpu.seconds_since(&cpu), 0.0);
     }
 }

@@ -1,154 +1,79 @@
-//! Prints the results as tables, and writes them as JSON.
-
-use std::{fs, io::Write, path::Path};
-
-use serde::Serialize;
+//! The answer to a question as a Markdown table: a column for each figure, and a line for each contestant and each ratio.
 
 use crate::{
-    Result,
-    harness::Outcome,
-    machine::Machine,
+    harness::{Line, Outcome},
     stats::{Row, Spread},
 };
 
-/// Everything of one run.
-#[derive(Debug, Serialize)]
-pub(crate) struct Report {
-    pub(crate) machine: Machine,
-    pub(crate) outcomes: Vec<Outcome>,
-}
-
-impl Report {
-    pub(crate) fn new(machine: Machine) -> Self {
-        Self { machine, outcomes: Vec::new() }
-    }
-
-    pub(crate) fn print_machine(&self) -> Result<()> {
-        let mut out = std::io::stdout().lock();
-        writeln!(out, "{}", self.machine)?;
-        Ok(())
-    }
-
-    pub(crate) fn write(&self, file: Option<&Path>) -> Result<()> {
-        if let Some(file) = file {
-            fs::write(file, serde_json::to_vec_pretty(self)?)?;
-        }
-        Ok(())
-    }
-}
-
-/// Prints one Markdown table for each figure.
-pub(crate) fn print(outcome: &Outcome) -> Result<()> {
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "\n## {}\n\n{}.", outcome.question, outcome.asks)?;
-    for (figure, unit) in figures(outcome) {
-        writeln!(out, "\n{}", title(figure, unit, outcome))?;
-        for line in outcome.lines.iter().filter(|line| line.figure == figure) {
-            writeln!(out, "{}", row(line))?;
-        }
-    }
-    if outcome.has_summary {
-        let names: Vec<_> = figures(outcome).into_iter().map(|(name, _)| name).collect();
-        writeln!(out, "\n{}", summary_table(outcome, &names))?;
-    }
-    for result in &outcome.aims {
-        let measured = result.measured.map_or_else(|| "not measured".to_owned(), over_rounds);
-        writeln!(out, "\naim: {result}; measured: {measured}")?;
-    }
-    for (what, texts) in remarks(outcome) {
-        texts.iter().try_for_each(|text| writeln!(out, "\n{what}: {text}"))?;
-    }
-    Ok(())
-}
-
-fn remarks(outcome: &Outcome) -> [(&'static str, &[String]); 3] {
-    [
+pub(crate) fn of(outcome: &Outcome) -> String {
+    let Outcome { question, asks, rounds, .. } = outcome;
+    let mut parts =
+        vec![format!("\n## {question}"), format!("{asks}. Rounds: {rounds}."), table(outcome)];
+    for (what, texts) in [
         ("left out", &outcome.left_out),
         ("FAILED", &outcome.failures),
         ("NOT SAFE", &outcome.violations),
-    ]
+    ] {
+        parts.extend(texts.iter().map(|text| format!("{what}: {text}")));
+    }
+    parts.join("\n\n")
 }
 
-fn figures(outcome: &Outcome) -> Vec<(&'static str, &'static str)> {
-    let mut seen = Vec::new();
-    for line in &outcome.lines {
-        if !seen.contains(&(line.figure, line.unit)) {
-            seen.push((line.figure, line.unit));
+fn table(outcome: &Outcome) -> String {
+    let mut figures = Vec::<&Row>::new();
+    for row in outcome.lines.iter().flat_map(|line| &line.rows) {
+        if !figures.iter().any(|seen| seen.figure == row.figure) {
+            figures.push(row);
         }
     }
-    seen
-}
-
-fn title(figure: &str, unit: &str, outcome: &Outcome) -> String {
-    let figure = if unit.is_empty() { figure.to_owned() } else { format!("{figure}, {unit}") };
-    let ratio = match outcome.baseline.as_str() {
-        "" => format!("of {} rounds", outcome.rounds),
-        baseline => format!("by {baseline}, of {} rounds", outcome.rounds),
-    };
-    let names = cells([&figure, "median", "p10 .. p90", "p99", "samples", &ratio]);
-    format!("{names}\n|---|---|---|---|---|---|")
-}
-
-fn row(line: &Row) -> String {
-    let Spread { samples, p10, median, p90, p99, .. } = line.spread;
-    let between = format!("{} .. {}", number(p10), number(p90));
-    let ratio = line.ratio.map(over_rounds).unwrap_or_default();
-    let [median, p99, samples] = [number(median), number(p99), samples.to_string()];
-    cells([&line.contestant, &median, &between, &p99, &samples, &ratio])
-}
-
-/// Pads the cells, so that the plain text is readable.
-fn cells([name, median, between, p99, samples, ratio]: [&str; 6]) -> String {
-    format!("| {name:<34} | {median:>9} | {between:>18} | {p99:>9} | {samples:>7} | {ratio:<31} |")
-}
-
-/// The median, with minimum and maximum.
-fn over_rounds(rounds: Spread) -> String {
-    let [median, min, max] = [rounds.median, rounds.min, rounds.max].map(number);
-    format!("{median} ({min} .. {max})")
-}
-
-/// Three significant digits.
-fn number(value: f64) -> String {
-    match value.abs() {
-        0.0 => "0".to_owned(),
-        size if size < 1.0 => format!("{value:.3}"),
-        size if size < 10.0 => format!("{value:.2}"),
-        size if size < 100.0 => format!("{value:.1}"),
-        _ => format!("{value:.0}"),
+    let titles = figures.iter().map(|Row { figure, unit, .. }| match *unit {
+        "" => (*figure).to_owned(),
+        unit => format!("{figure}, {unit}"),
+    });
+    let mut lines = vec![Vec::from_iter([String::new(), String::new()].into_iter().chain(titles))];
+    lines.extend(outcome.lines.iter().map(|line| cells(line, &figures)));
+    if outcome.lines.iter().all(|line| line.setting.is_empty()) {
+        lines.iter_mut().for_each(|line| drop(line.remove(0)));
     }
+    aligned(lines)
 }
 
-/// A row for each contestant, a column for each figure. The first figure also has its spread and its ratio.
-fn summary_table(outcome: &Outcome, figures: &[&str]) -> String {
-    let Some((first, others)) = figures.split_first() else {
-        return String::new();
+fn cells(line: &Line, figures: &[&Row]) -> Vec<String> {
+    let name = match &line.by {
+        Some(other) => format!("{} by {other}", line.contestant),
+        None => line.contestant.clone(),
     };
-    let ratio = format!("Ratio to {}", outcome.baseline);
-    let titles = [&["Lock", first, "Spread", &ratio], others].concat();
-    let rule = format!("|---|{}", "--:|".repeat(titles.len() - 1));
-    let rows = outcome.lines.iter().filter(|line| line.figure == *first);
-    let mut lines = vec![format!("| {} |", titles.join(" | ")), rule];
-    lines.extend(rows.map(|line| summary_row(line, others, &outcome.lines)));
-    lines.join("\n")
+    let values = figures.iter().enumerate().map(|(at, column)| match line.row(column.figure) {
+        None => String::new(),
+        Some(row) if row.spread.samples > row.rounds.len() => {
+            format!("{}, p99 {}", number(row.spread.median), number(row.spread.p99))
+        }
+        // The first figure also has the least and the most of its rounds.
+        Some(Row { spread: Spread { samples: 2.., median, min, max, .. }, .. }) if at == 0 => {
+            format!("{} ({} .. {})", number(*median), number(*min), number(*max))
+        }
+        Some(row) => number(row.spread.median),
+    });
+    [line.setting.clone(), name].into_iter().chain(values).collect()
 }
 
-fn summary_row(first: &Row, others: &[&str], all: &[Row]) -> String {
-    let median = |figure: &&str| {
-        let same = |line: &&Row| line.contestant == first.contestant && line.figure == *figure;
-        all.iter().find(same).map(|line| rounded(line.spread.median)).unwrap_or_default()
+/// Pads the cells, so that the plain text is readable. The first line has the titles.
+fn aligned(mut lines: Vec<Vec<String>>) -> String {
+    let width = |at| {
+        lines.iter().filter_map(|line| line.get(at)).map(|cell: &String| cell.chars().count()).max()
     };
-    let spread = format!("{} .. {}", rounded(first.spread.p10), rounded(first.spread.p90));
-    let ratio = first.ratio.map(|ratio| rounded(ratio.median)).unwrap_or_default();
-    let mut cells = vec![first.contestant.clone(), rounded(first.spread.median), spread, ratio];
-    cells.extend(others.iter().map(median));
-    format!("| {} |", cells.join(" | "))
+    let widths = Vec::from_iter((0..).map_while(|at: usize| Some(width(at)?.max(3))));
+    lines.insert(1, widths.iter().map(|width| "-".repeat(*width)).collect());
+    let padded = |line: &Vec<String>| {
+        let cells = line.iter().zip(&widths).map(|(cell, width)| format!("| {cell:width$} "));
+        cells.collect::<String>() + "|"
+    };
+    Vec::from_iter(lines.iter().map(padded)).join("\n")
 }
 
-/// Two significant digits, since short rounds support no more, and commas between the thousands.
-fn rounded(value: f64) -> String {
-    let value: f64 = format!("{value:.1e}").parse().unwrap_or(value);
-    let mut text = value.to_string();
+/// Three significant digits, and commas between the thousands.
+pub(crate) fn number(value: f64) -> String {
+    let mut text = format!("{value:.2e}").parse().unwrap_or(value).to_string();
     let mut digits = text.find('.').unwrap_or(text.len());
     while digits > 3 {
         digits -= 3;
@@ -159,50 +84,24 @@ fn rounded(value: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-    use crate::{
-        args::Args,
-        harness::{Measurement, Question, ask},
-    };
+    use crate::harness::tests::outcome;
 
     #[test]
-    fn numbers_have_the_digits_that_count() {
-        let cases = [
-            (0.0, "0"),
-            (0.01234, "0.012"),
-            (1.2345, "1.23"),
-            (12.345, "12.3"),
-            (123_456.7, "123457"),
-        ];
-        for (value, text) in cases {
-            assert_eq!(number(value), text);
-        }
+    fn numbers_have_three_digits_and_commas() {
+        let texts = [0.0, 0.045_67, 1.264, 776.0, 999.9, 1_749_000.0].map(number);
+        assert_eq!(texts, ["0", "0.0457", "1.26", "776", "1,000", "1,750,000"]);
     }
 
     #[test]
-    fn numbers_have_two_digits_and_commas() {
-        let texts = [0.0, 0.0456, 1.26, 776.0, 999.0, 1_749_000.0].map(rounded);
-        assert_eq!(texts, ["0", "0.046", "1.3", "780", "1,000", "1,700,000"]);
-    }
-
-    #[test]
-    fn each_contestant_has_one_row_with_all_figures() {
-        let args = Args::parse_from(["bench"]);
-        let mut question = Question::new(&args, "q", "?").unwrap().compared_with("b", 2);
-        let cycles = |rate| Measurement::default().figure("Cycles", "1/s", vec![rate]);
-        question.add("a", move || Ok(cycles(6.0)));
-        question.add("b", move || Ok(cycles(2.0).figure("Hand-offs", "1/s", vec![5.0])));
+    fn each_contestant_and_each_ratio_has_a_line() {
         let expected = [
-            "| Lock | Cycles | Spread | Ratio to b | Hand-offs |",
-            "|---|--:|--:|--:|--:|",
-            "| a | 6 | 6 .. 6 | 3 |  |",
-            "| b | 2 | 2 .. 2 | 1 | 5 |",
+            "|        | speed, 1/s   |",
+            "| ------ | ------------ |",
+            "| a      | 4 (2 .. 6)   |",
+            "| b      | 12 (6 .. 18) |",
+            "| b by a | 3 (3 .. 3)   |",
         ];
-        assert_eq!(
-            summary_table(&ask(question, &args).unwrap(), &["Cycles", "Hand-offs"]),
-            expected.join("\n")
-        );
+        assert_eq!(table(&outcome(&[("a", 2.0), ("b", 6.0)], &[])), expected.join("\n"));
     }
 }

@@ -53,48 +53,40 @@ pub(crate) struct Figure {
     pub(crate) samples: Vec<f64>,
 }
 
-/// One figure of one contestant.
+/// One figure of one contestant, or its ratio to another's.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) figure: &'static str,
     pub(crate) unit: &'static str,
-    pub(crate) contestant: String,
     /// Over all samples of all rounds.
     pub(crate) spread: Spread,
     /// The median of each round.
     pub(crate) rounds: Vec<f64>,
-    /// Over the rounds: this contestant's median divided by the baseline's median of the same round.
-    pub(crate) ratio: Option<Spread>,
     #[serde(skip)]
     samples: Vec<f64>,
 }
 
 impl Row {
-    pub(crate) fn first(contestant: &str, figure: Figure, spread: Spread) -> Self {
-        Self {
-            figure: figure.name,
-            unit: figure.unit,
-            contestant: contestant.to_owned(),
-            spread,
-            rounds: vec![spread.median],
-            ratio: None,
-            samples: figure.samples,
-        }
+    /// `None` without samples.
+    pub(crate) fn first(Figure { name, unit, samples }: Figure) -> Option<Self> {
+        let spread = Spread::of(&samples)?;
+        Some(Self { figure: name, unit, spread, rounds: vec![spread.median], samples })
     }
 
-    pub(crate) fn add(&mut self, figure: &Figure, of_round: Spread) {
-        self.rounds.push(of_round.median);
-        self.samples.extend(&figure.samples);
-        self.spread = Spread::of(&self.samples).unwrap_or(of_round);
+    pub(crate) fn add(&mut self, samples: Vec<f64>) {
+        self.rounds.extend(Spread::of(&samples).map(|spread| spread.median));
+        self.samples.extend(samples);
+        self.spread = Spread::of(&self.samples).unwrap_or(self.spread);
     }
 
     /// The ratios round by round. `None` if a divisor is zero, or if a missing round would shift the pairs.
-    pub(crate) fn ratio_to(&self, base: &Self) -> Option<Spread> {
+    pub(crate) fn divided_by(&self, base: &Self) -> Option<Self> {
         if self.rounds.len() != base.rounds.len() || base.rounds.contains(&0.0) {
             return None;
         }
         let pairs = self.rounds.iter().zip(&base.rounds);
-        Spread::of(&pairs.map(|(own, base)| own / base).collect::<Vec<_>>())
+        let rounds = Vec::from_iter(pairs.map(|(own, base)| own / base));
+        Some(Self { spread: Spread::of(&rounds)?, samples: rounds.clone(), rounds, ..*self })
     }
 }
 

@@ -4,30 +4,22 @@ use std::{
     fs::{self, OpenOptions},
     io::Write,
     path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
     time::Duration,
 };
 
-use cerrojo::{FencedGuard, FencedLocker, Instant, clock};
+use cerrojo::{AnyLocker, FencedLocker, clock};
 use tokio::task::JoinSet;
 
 use crate::{
     Result,
     args::{Many, Role},
-    fleet_worker,
-    holds::Target,
-    load, process,
-    stdio::{at_end_of_input, print_line},
+    fleet_worker, load, process,
+    stdio::print_line,
     store,
 };
 
 pub(crate) fn run(role: &Role) -> Result<()> {
     match role {
-        Role::Contend(contest) => store::one_thread()?.block_on(run_cycles(&contest.target)),
-        Role::Wait(contest) => store::one_thread()?.block_on(wait(&contest.target)),
         Role::HoldMany(many) => store::two_workers()?.block_on(hold_many(many)),
         Role::WaitMany(many) => store::two_workers()?.block_on(wait_many(many)),
         Role::Load(job) => load::run(job),
@@ -36,52 +28,38 @@ pub(crate) fn run(role: &Role) -> Result<()> {
     }
 }
 
-async fn run_cycles(target: &str) -> Result<()> {
-    let target = Target::open(target).await?;
-    let over = Arc::new(AtomicBool::new(false));
-    let flag = Arc::clone(&over);
-    at_end_of_input(move || flag.store(true, Ordering::Relaxed));
-    while !over.load(Ordering::Relaxed) {
-        print_line(&target.hold().await?.to_string())?;
-    }
-    Ok(())
-}
-
-async fn wait(target: &str) -> Result<()> {
-    at_end_of_input(|| std::process::exit(0));
-    let target = Target::open(target).await?;
-    print_line("waiting")?;
-    target.hold().await?;
-    Err("the waiter got a lock that should be held".into())
-}
-
-/// Prints bytes for each lock held, and the seconds that it took to acquire them all.
+/// Prints the bytes for each held lock, with the locker that a user of this store would take.
 async fn hold_many(many: &Many) -> Result<()> {
-    let locks = FencedLocker::connect(&many.url).await?;
-    locks.acquire("bench/warm-up").await?.release().await?;
-    let (start, before) = (Instant::now(), process::resident_bytes()?);
-    let held = acquired(&locks, "held", many.count).await?;
-    let grown = process::resident_bytes()? - before;
-    let took = Instant::now().since(start).as_secs_f64();
-    print_line(&format!("{} {took}", grown / f64::from(many.count)))?;
-    drop(held);
-    Ok(())
+    let bytes = match FencedLocker::connect(&many.url).await {
+        Ok(locks) => bytes_of_each(many.count, async |name| locks.acquire(name).await).await?,
+        Err(_) => {
+            let locks = AnyLocker::connect(&many.url).await?;
+            bytes_of_each(many.count, async |name| locks.acquire(name).await).await?
+        }
+    };
+    print_line(&bytes.to_string())
 }
 
-/// Each role has its own lock names, because the leases of the previous role may not have expired.
-async fn acquired(locks: &FencedLocker, role: &str, count: u32) -> Result<Vec<FencedGuard>> {
-    let mut held = Vec::new();
+async fn bytes_of_each<G>(
+    count: u32,
+    acquire: impl AsyncFn(String) -> cerrojo::Result<G>,
+) -> Result<f64> {
+    let _warm_up = acquire("bench/warm-up".to_owned()).await?;
+    let (before, mut held) = (process::resident_bytes()?, Vec::new());
     for number in 0..count {
-        held.push(locks.acquire(format!("bench/{role}/{number}")).await?);
+        held.push(acquire(format!("bench/held/{number}")).await?);
     }
-    Ok(held)
+    Ok((process::resident_bytes()? - before) / f64::from(count))
 }
 
 /// Prints bytes for each waiter, once they all wait.
 async fn wait_many(many: &Many) -> Result<()> {
     let (holder, locks) =
-        (FencedLocker::connect(&many.url).await?, FencedLocker::connect(&many.url).await?);
-    let held = acquired(&holder, "waited", many.count).await?;
+        (AnyLocker::connect(&many.url).await?, AnyLocker::connect(&many.url).await?);
+    let mut held = Vec::new();
+    for number in 0..many.count {
+        held.push(holder.acquire(format!("bench/waited/{number}")).await?);
+    }
     locks.acquire("bench/warm-up").await?.release().await?;
     let before = process::resident_bytes()?;
     let mut waiting = JoinSet::new();

@@ -121,7 +121,7 @@ impl Stage {
     fn job(&self) -> Job {
         let nodes: Vec<_> = self.nodes.iter().map(RedisServer::port).collect();
         let counter = Counter { port: self.counts.port(), key: COUNTER.to_owned() };
-        Job { hold_ms: 1, counter: Some(counter), ..Job::new(&nodes, "one") }
+        Job { hold_ms: 1, counter: Some(counter), ..Job::new(Servers::Redis(nodes), "one") }
     }
 
     fn counted(&self) -> Result<usize, Failed> {
@@ -166,7 +166,7 @@ fn in_postgres(peer: Peer) -> Result<(), Failed> {
     let url = server.url("postgres", "app");
     server.superuser_sql(LEASE_TABLE)?;
     server.superuser_sql(&Postgres::builder(&url).init_sql()?)?;
-    let job = Job { servers: Servers::Postgres(url), rounds: 25, ..stage.job() };
+    let job = Job { servers: Servers::Url(url), rounds: 25, ..stage.job() };
     let cycles = start(&[peer; 4], &job)?.cycles()?;
     assert_eq!((cycles.len(), stage.counted()?), (100, 100));
     Ok(())
@@ -176,7 +176,7 @@ fn in_zookeeper(peer: Peer) -> Result<(), Failed> {
     let stage = Stage::new(0)?;
     let ensemble = ZooKeeperEnsemble::of(&ZooKeeperServer::builder().fast())?;
     let url = format!("zookeeper://{}", ensemble.endpoints().join(","));
-    let job = Job { servers: Servers::ZooKeeper(url), rounds: 25, ..stage.job() };
+    let job = Job { servers: Servers::Url(url), rounds: 25, ..stage.job() };
     let cycles = start(&[peer; 4], &job)?.cycles()?;
     assert_eq!((cycles.len(), stage.counted()?), (100, 100));
     Ok(())
@@ -187,7 +187,7 @@ fn mixed_in_zookeeper(peer: Peer) -> Result<(), Failed> {
     let ensemble = ZooKeeperEnsemble::of(&ZooKeeperServer::builder().fast())?;
     // The others take the path for their root too; ours makes it before all of them begin.
     let url = format!("zookeeper://{}/locks", ensemble.endpoints().join(","));
-    mixed_on(&stage, peer, Job { servers: Servers::ZooKeeper(url), ..stage.job() })
+    mixed_on(&stage, peer, Job { servers: Servers::Url(url), ..stage.job() })
 }
 
 fn mixed(peer: Peer, nodes: usize) -> Result<(), Failed> {

@@ -3,39 +3,46 @@
 use std::process::Command;
 
 use crate::{
-    peers,
+    files, peers,
     process::{self, Outcome},
+    released,
 };
 
-/// Builds the comparisons for speed and runs them. Peers that cannot be installed or built are left out.
+/// Builds the benchmarks, and what the chosen ones need, and runs them. Peers that cannot be installed are left out.
 pub(crate) fn run(args: &[String]) -> Outcome {
-    if !needs_no_peer(args) {
-        prepare_peers();
+    let mut args = args.to_vec();
+    if !args.iter().any(|arg| arg.starts_with("--program")) {
+        args.push(format!("--program={}", released::latest()));
     }
-    // One at a time, so that the command gets no feature that only a benchmark wants.
-    for package in ["cerrojo-bench", "cerrojo-cli"] {
-        let build = format!("build --locked --profile fast --target-dir target -p {package}");
-        process::run(&mut process::cargo(&build))?;
+    let folder = process::root().join("target/fast");
+    let bench = || {
+        let mut bench = Command::new(folder.join("cerrojo-bench"));
+        bench.args(&args).current_dir(process::root());
+        bench
+    };
+    build("cerrojo-bench")?;
+    for need in process::output(bench().arg("--needs"))?.lines() {
+        match need.split_once('@') {
+            Some((program, commit)) if ["cerrojo", "cerrojo-bench"].contains(&program) => {
+                let built = released::fast_program(package_of(program), program, commit)?;
+                files::copy(&built, &folder.join(need.replace('/', "-")))?;
+            }
+            None if need == "cerrojo" => build(package_of(need))?,
+            None if need == "peers" => peers::install()
+                .unwrap_or_else(|why| println!("without the peers of other languages: {why}")),
+            // It has printed its help or its version instead.
+            _ => {}
+        }
     }
-    let mut bench = Command::new(process::root().join("target/fast/cerrojo-bench"));
-    process::run(bench.args(args).current_dir(process::root()))
+    process::run(&mut bench())
 }
 
-fn needs_no_peer(args: &[String]) -> bool {
-    let mut questions = args.iter().take_while(|arg| !arg.starts_with('-')).peekable();
-    questions.peek().is_some()
-        && questions.all(|name| {
-            ["serve", "fence", "balancer", "dead-", "kubernetes"]
-                .iter()
-                .any(|start| name.starts_with(start))
-        })
+/// One package at a time, so that the command gets no feature that only a benchmark wants.
+fn build(package: &str) -> Outcome {
+    let build = format!("build --locked --profile fast --target-dir target -p {package}");
+    process::run(&mut process::cargo(&build))
 }
 
-fn prepare_peers() {
-    if let Err(why) = peers::install() {
-        println!("without the peers of other languages: {why}");
-    }
-    if let Err(why) = peers::build() {
-        println!("without distributed-lock: {why}");
-    }
+fn package_of(program: &str) -> &str {
+    if program == "cerrojo" { "cerrojo-cli" } else { program }
 }

@@ -1,31 +1,18 @@
-//! etcd's own locks.
+//! etcd's own lock.
 
-use std::{process::Command, time::Duration};
-
-use cerrojo_testbed::Process;
 use prost::Message;
 use tonic::{client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 use tonic_prost::ProstCodec;
 
-use super::Job;
 use crate::Result;
 
 /// Long enough that no heartbeat is needed.
-const LEASE_S: i64 = 600;
-
-/// A command that takes longer has failed.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const LEASE_S: i64 = 600;
 
 /// The Lock RPC. The server creates an entry with this lease, and answers when the entry is first in the queue.
 pub(super) struct LockRpc {
     connection: Channel,
     lease: i64,
-}
-
-/// `etcdctl lock`: a process for each cycle.
-#[derive(Clone)]
-pub(super) struct Etcdctl {
-    endpoint: String,
 }
 
 /// `v3lockpb.LockRequest`. These messages have only the fields that are needed here.
@@ -86,7 +73,8 @@ pub(crate) async fn put(connection: &Channel, key: &str, value: &str) -> Result<
 impl LockRpc {
     /// One lease for each task, on one connection. Two tasks with one lease would share an entry.
     pub(super) async fn connect(url: &str, tasks: u32) -> Result<Vec<Self>> {
-        let connection = Channel::from_shared(endpoint(url))?.connect().await?;
+        let connection =
+            Channel::from_shared(url.replacen("etcd://", "http://", 1))?.connect().await?;
         let mut locks = Vec::new();
         for _ in 0..tasks {
             let granted: Granted =
@@ -120,33 +108,4 @@ where
     let path = PathAndQuery::from_static(path);
     let codec = ProstCodec::default();
     Ok(connection.unary(tonic::Request::new(request), path, codec).await?.into_inner())
-}
-
-impl Etcdctl {
-    /// Allows only one task, because waiting for `etcdctl` blocks the thread.
-    pub(super) fn of(job: &Job) -> Result<Self> {
-        match (&job.url, job.tasks) {
-            (Some(url), 1) => Ok(Self { endpoint: endpoint(url) }),
-            _ => Err("etcdctl is for one task of a process, and an etcd".into()),
-        }
-    }
-
-    pub(super) fn take(&self, name: &str) -> Result<Process> {
-        let mut command = Command::new("etcdctl");
-        command.env("ETCDCTL_API", "3").args(["--endpoints", &self.endpoint, "lock", name]);
-        let process = Process::spawn(&mut command)?;
-        // `etcdctl` prints the key of its entry when it holds the lock.
-        process.line(TIMEOUT)?;
-        Ok(process)
-    }
-
-    pub(super) fn release(mut held: Process) -> Result<()> {
-        held.terminate()?;
-        let ended = held.wait(TIMEOUT)?;
-        if ended.success() { Ok(()) } else { Err(format!("etcdctl: {ended}").into()) }
-    }
-}
-
-fn endpoint(url: &str) -> String {
-    url.replacen("etcd://", "http://", 1)
 }

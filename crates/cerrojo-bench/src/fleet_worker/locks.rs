@@ -2,19 +2,12 @@
 
 use std::{fs::File, sync::Arc, time::Duration};
 
-use cerrojo::{AnyGuard, AnyLocker, ErrorKind};
+use cerrojo::{AnyGuard, AnyLocker};
 use cerrojo_bench::peer::Peer;
-use cerrojo_testbed::Process;
-use rslock::{LockError, LockGuard, LockManager};
+use rslock::{LockGuard, LockManager};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::{
-    Job,
-    etcd::{Etcdctl, LockRpc},
-    redis::{self, Raw},
-    sql::Sql,
-    zookeeper::Recipe,
-};
+use super::{Job, etcd::LockRpc, http::Http, redis_url, sql::Sql, zookeeper::Recipe};
 use crate::Result;
 
 /// A library's lock, as one task uses it.
@@ -22,11 +15,10 @@ use crate::Result;
 pub(super) enum Locks {
     Ours(AnyLocker),
     OurReader(AnyLocker),
-    Raw(Raw),
     Rslock(LockManager),
     Sql(Arc<Sql>),
     LockRpc(Arc<LockRpc>),
-    Etcdctl(Etcdctl),
+    Http(Arc<Http>),
     Recipe(Recipe),
     Mutex(Arc<Mutex<()>>),
     Flock(Arc<File>),
@@ -35,11 +27,10 @@ pub(super) enum Locks {
 
 pub(super) enum Held {
     Ours(AnyGuard),
-    Raw { name: String, owner: u64 },
     Rslock(LockGuard),
-    Sql { name: String, owner: i64 },
+    Sql { owner: i64 },
     LockRpc { key: Vec<u8> },
-    Etcdctl(Process),
+    Http { owner: String },
     Recipe { path: String },
     Mutex(OwnedMutexGuard<()>),
     Flock,
@@ -47,104 +38,66 @@ pub(super) enum Held {
 }
 
 impl Locks {
-    /// One value for each task. Tasks share a client, except with SQL (a connection each) and etcd's RPC (a lease
+    /// One value for each task. Tasks share a client, except with SQL and HTTP (a connection each) and etcd's RPC (a lease
     /// each).
     pub(super) async fn open(job: &Job) -> Result<Vec<Self>> {
-        match (job.peer, &job.url) {
-            (Peer::Ours, _) if job.shared => {
-                Ok(vec![Self::OurReader(connect_ours(job).await?); job.tasks as usize])
+        let shared = match (job.peer, &job.url) {
+            (Peer::Ours, _) if job.shared => Self::OurReader(connect_ours(job).await?),
+            (other, _) if job.shared => return Err(format!("{other} has no readers here").into()),
+            (Peer::Ours, _) => Self::Ours(connect_ours(job).await?),
+            (Peer::Rslock, _) => Self::Rslock(connect_rslock(job).await?),
+            (Peer::Mutex, _) => Self::Mutex(Arc::default()),
+            (Peer::NoLock, _) => Self::NoLock,
+            (other, None) => return Err(format!("{other} needs a URL").into()),
+            (Peer::Recipe, Some(url)) => Self::Recipe(Recipe::connect(url).await?),
+            (Peer::Flock, Some(path)) if job.tasks == 1 => {
+                Self::Flock(Arc::new(File::create(path)?))
             }
-            (other, _) if job.shared => Err(format!("{other} has no readers here").into()),
-            (Peer::Ours | Peer::Etcdctl | Peer::Mutex, _) | (_, None) => {
-                Ok(vec![Self::of_all(job).await?; job.tasks as usize])
-            }
+            (Peer::Flock, _) => return Err("flock blocks its thread: it is for one task".into()),
             (Peer::LockRpc, Some(url)) => {
                 let locks = LockRpc::connect(url, job.tasks).await?.into_iter();
-                Ok(locks.map(|lock| Self::LockRpc(Arc::new(lock))).collect())
+                return Ok(locks.map(|lock| Self::LockRpc(Arc::new(lock))).collect());
             }
-            (Peer::Recipe, Some(url)) => {
-                Ok(vec![Self::Recipe(Recipe::connect(url).await?); job.tasks as usize])
-            }
-            (Peer::Flock, Some(path)) if job.tasks == 1 => {
-                Ok(vec![Self::Flock(Arc::new(File::create(path)?))])
-            }
-            (Peer::Flock, _) => Err("flock blocks its thread: it is for one task".into()),
-            (_, Some(url)) => Self::with_sql(job, url).await,
-        }
+            (_, Some(url)) => return Self::with_a_connection_each(job, url).await,
+        };
+        Ok(vec![shared; job.tasks as usize])
     }
 
-    async fn with_sql(job: &Job, url: &str) -> Result<Vec<Self>> {
+    async fn with_a_connection_each(job: &Job, url: &str) -> Result<Vec<Self>> {
         let mut locks = Vec::new();
         for _ in 0..job.tasks {
-            locks.push(Self::Sql(Arc::new(Sql::connect(job.peer, url).await?)));
+            locks.push(match job.peer {
+                Peer::Serve | Peer::Gateway => Self::Http(Arc::new(Http::connect(url).await?)),
+                _ => Self::Sql(Arc::new(Sql::connect(job.peer, url).await?)),
+            });
         }
         Ok(locks)
     }
 
-    async fn of_all(job: &Job) -> Result<Self> {
-        match job.peer {
-            Peer::Ours => Ok(Self::Ours(connect_ours(job).await?)),
-            Peer::Raw => Ok(Self::Raw(Raw::connect(job.one_node()?).await?)),
-            Peer::Rslock => Ok(Self::Rslock(redis::rslock(job).await?)),
-            Peer::Etcdctl => Ok(Self::Etcdctl(Etcdctl::of(job)?)),
-            Peer::Mutex => Ok(Self::Mutex(Arc::default())),
-            Peer::NoLock => Ok(Self::NoLock),
-            other => Err(format!("{other} has a program of its own, or no server").into()),
-        }
-    }
-
-    /// Waits as the library waits; raw scripts do not.
+    /// Waits as the library waits.
     pub(super) async fn acquire(&self, name: &str, ttl_ms: u64) -> Result<Held> {
-        match self {
-            Self::Ours(locks) => {
-                Ok(Held::Ours(locks.acquire(name).ttl(Duration::from_millis(ttl_ms)).await?))
-            }
-            Self::OurReader(locks) => Ok(Held::Ours(
-                locks.acquire(name).shared().ttl(Duration::from_millis(ttl_ms)).await?,
-            )),
-            Self::Raw(raw) => {
-                Ok(Held::Raw { name: name.to_owned(), owner: raw.take(name, ttl_ms).await? })
-            }
-            Self::Rslock(locks) => {
-                Ok(Held::Rslock(locks.acquire(name, Duration::from_millis(ttl_ms)).await?))
-            }
-            Self::Sql(sql) => {
-                Ok(Held::Sql { name: name.to_owned(), owner: sql.take(name, ttl_ms).await? })
-            }
-            Self::LockRpc(lock) => Ok(Held::LockRpc { key: lock.take(name).await? }),
-            Self::Etcdctl(etcdctl) => Ok(Held::Etcdctl(etcdctl.take(name)?)),
-            Self::Recipe(recipe) => Ok(Held::Recipe { path: recipe.take(name).await? }),
-            Self::Mutex(mutex) => Ok(Held::Mutex(Arc::clone(mutex).lock_owned().await)),
-            Self::Flock(file) => Ok(file.lock().map(|()| Held::Flock)?),
-            Self::NoLock => Ok(Held::NoLock),
-        }
+        let ttl = Duration::from_millis(ttl_ms);
+        Ok(match self {
+            Self::Ours(locks) => Held::Ours(locks.acquire(name).ttl(ttl).await?),
+            Self::OurReader(locks) => Held::Ours(locks.acquire(name).shared().ttl(ttl).await?),
+            Self::Rslock(locks) => Held::Rslock(locks.acquire(name, ttl).await?),
+            Self::Sql(sql) => Held::Sql { owner: sql.take(name, ttl_ms).await? },
+            Self::LockRpc(lock) => Held::LockRpc { key: lock.take(name).await? },
+            Self::Http(http) => Held::Http { owner: http.take(name, ttl_ms).await? },
+            Self::Recipe(recipe) => Held::Recipe { path: recipe.take(name).await? },
+            Self::Mutex(mutex) => Held::Mutex(Arc::clone(mutex).lock_owned().await),
+            Self::Flock(file) => file.lock().map(|()| Held::Flock)?,
+            Self::NoLock => Held::NoLock,
+        })
     }
 
-    /// Does not wait. `None`: the lock is held.
-    pub(super) async fn try_acquire(&self, name: &str, ttl_ms: u64) -> Result<Option<Held>> {
-        match self {
-            Self::Ours(locks) => {
-                match locks.try_acquire(name).ttl(Duration::from_millis(ttl_ms)).await {
-                    Err(error) if error.kind() == ErrorKind::Contended => Ok(None),
-                    tried => Ok(Some(Held::Ours(tried?))),
-                }
-            }
-            Self::Rslock(locks) => match locks.lock(name, Duration::from_millis(ttl_ms)).await {
-                Err(LockError::Unavailable) => Ok(None),
-                tried => Ok(Some(Held::Rslock(LockGuard { lock: tried? }))),
-            },
-            _ => Err("only lock libraries are tried".into()),
-        }
-    }
-
-    pub(super) async fn release(&self, held: Held) -> Result<()> {
+    pub(super) async fn release(&self, name: &str, held: Held) -> Result<()> {
         match (self, held) {
             (_, Held::Ours(guard)) => guard.release().await?,
-            (Self::Raw(raw), Held::Raw { name, owner }) => raw.release(&name, owner).await?,
-            (Self::Sql(sql), Held::Sql { name, owner }) => sql.release(&name, owner).await?,
-            (Self::LockRpc(lock), Held::LockRpc { key }) => lock.release(key).await?,
-            (_, Held::Etcdctl(process)) => Etcdctl::release(process)?,
             (_, Held::Rslock(guard)) => guard.release().await,
+            (Self::Sql(sql), Held::Sql { owner }) => sql.release(name, owner).await?,
+            (Self::LockRpc(lock), Held::LockRpc { key }) => lock.release(key).await?,
+            (Self::Http(http), Held::Http { owner }) => http.release(name, &owner).await?,
             (Self::Recipe(recipe), Held::Recipe { path }) => recipe.release(&path).await?,
             (_, Held::Mutex(guard)) => drop(guard),
             (Self::Flock(file), Held::Flock) => file.unlock()?,
@@ -154,27 +107,24 @@ impl Locks {
     }
 }
 
-pub(super) async fn connect_ours(job: &Job) -> Result<AnyLocker> {
-    let url = match &job.url {
-        Some(url) if job.format.is_none() => url.clone(),
-        Some(url) => format!("{url}?{}", format_option(job)),
-        None => redis_url(job),
-    };
-    Ok(AnyLocker::connect(&url).await?)
+async fn connect_rslock(job: &Job) -> Result<LockManager> {
+    let locks = LockManager::new(job.nodes.iter().map(|port| redis_url(*port)).collect());
+    // rslock connects on first use, which must not count as part of a cycle.
+    locks.query_redis_for_key_value(b"none").await?;
+    Ok(locks)
 }
 
-fn format_option(job: &Job) -> String {
-    job.format.as_ref().map(|format| format!("format={format}")).unwrap_or_default()
-}
-
-/// Nodes that have just been started for this job have forgotten nothing: they vote at once.
-fn redis_url(job: &Job) -> String {
-    let format = format_option(job);
-    match job.nodes.as_slice() {
-        [one] => format!("{}?{format}", redis::url(*one)),
-        nodes => {
+async fn connect_ours(job: &Job) -> Result<AnyLocker> {
+    let format = job.format.as_ref().map(|format| format!("format={format}")).unwrap_or_default();
+    let url = match (&job.url, job.nodes.as_slice()) {
+        (Some(url), _) if format.is_empty() => url.clone(),
+        (Some(url), _) => format!("{url}?{format}"),
+        (None, [one]) => format!("{}?{format}", redis_url(*one)),
+        // Nodes that have just been started for this job have forgotten nothing: they vote at once.
+        (None, nodes) => {
             let hosts: Vec<_> = nodes.iter().map(|port| format!("127.0.0.1:{port}")).collect();
             format!("redlock://{}?restart_grace_ms=0&{format}", hosts.join(","))
         }
-    }
+    };
+    Ok(AnyLocker::connect(&url).await?)
 }

@@ -4,15 +4,15 @@
 use std::{path::Path, process::Command, time::Duration};
 
 use cerrojo::{AnyLocker, Instant, LeaseState, Options, clock};
-use cerrojo_testbed::{Direction, Nginx, PostgresServer, Proxy};
+use cerrojo_testbed::{Direction, Nginx, Proxy};
 use futures_util::future::try_join_all;
 
-use super::serve::Server;
 use crate::{
     Result,
     args::Args,
     harness::{Measurement, Question, length},
-    store,
+    server::Server,
+    store::{self, Store},
 };
 
 const HOLDERS: usize = 100;
@@ -48,7 +48,8 @@ impl Balanced {
     pub(super) fn start(program: &Path, [first, second]: [&str; 2], logs: &Path) -> Result<Self> {
         let start = |url, log| Server::start(program, url, &logs.join(log));
         let servers = [start(first, "first.log")?, start(second, "second.log")?];
-        let nginx = Nginx::before(&servers.each_ref().map(|server| server.address.as_str()))?;
+        let addresses = servers.each_ref().map(|server| server.address.to_string());
+        let nginx = Nginx::before(&addresses.each_ref().map(String::as_str))?;
         Ok(Self { nginx, servers })
     }
 }
@@ -69,13 +70,10 @@ fn measure(
     (has_nginx, fault): (bool, Fault),
     length: Duration,
 ) -> Result<Measurement> {
-    let postgres = PostgresServer::start()?;
-    let store = postgres.url("postgres", "app");
-    postgres.superuser_sql(&cerrojo::backend::postgres::Postgres::builder(&store).init_sql()?)?;
-    let to_store = Proxy::start(postgres.port())?;
-    let port = |port| format!(":{port}/");
-    let proxied = store.replace(&port(postgres.port()), &port(to_store.port()));
-    let site = Balanced::start(program, [&proxied, &store], logs)?;
+    let postgres = Store::Postgres.start(logs)?;
+    let to_store = Proxy::start(*postgres.ports().first().ok_or("no port")?)?;
+    let site =
+        Balanced::start(program, [&postgres.url_at(&[to_store.port()]), &postgres.url()], logs)?;
     let [first, second] = &site.servers;
     let named = format!("http://{},{}", first.address, second.address);
     let url = if has_nginx { site.nginx.url() } else { named };

@@ -10,12 +10,12 @@ use std::{
 use cerrojo::{AnyLocker, Instant, Options, clock};
 use futures_util::future::try_join_all;
 
-use super::{balancer::Balanced, idle_waiters::STORES};
+use super::balancer::Balanced;
 use crate::{
     Result,
     args::Args,
     harness::{Measurement, Question},
-    store,
+    store::{self, Store},
 };
 
 /// How long each writer has been in the queue when the signal comes.
@@ -29,25 +29,19 @@ const TTL: Duration = Duration::from_secs(60);
 pub(super) fn question(args: &Args) -> Result<Question> {
     let asks = "a reader holds, a writer with a TTL of 60 s waits and gets a signal, and another reader comes at that moment";
     let mut question = Question::new(args, "dead-waiters", asks)?;
-    let cerrojo = match args.cerrojo() {
-        Ok(cerrojo) => cerrojo,
-        Err(why) => {
-            question.left_out.push(format!("all stores: {why}"));
-            return Ok(question);
-        }
-    };
-    let (program, url) = (cerrojo.clone(), store::local_url(&question.folder.path().join("store")));
-    question.add("local", move || store::two_workers()?.block_on(measure(&program, &url)));
-    for (name, start) in STORES {
-        let program = cerrojo.clone();
-        question.add(name, move || store::two_workers()?.block_on(measure(&program, &start()?.0)));
+    let cerrojo = args.cerrojo()?;
+    for store in args.stores().filter(|store| *store != Store::Memory) {
+        let (program, folder) = (cerrojo.clone(), question.folder.path().to_owned());
+        question.add(store.name(), move || {
+            let running = store.start(&folder)?;
+            store::two_workers()?.block_on(measure(&program, &running.url()))
+        });
     }
-    let [_, _, (_, postgres), (_, etcd), _] = STORES;
-    for (name, start) in [("two servers on postgres", postgres), ("two servers on etcd", etcd)] {
-        let (program, logs) = (cerrojo.clone(), question.folder.path().to_owned());
-        question.add(name, move || {
-            let (url, _store) = start()?;
-            let site = Balanced::start(&program, [&url, &url], &logs)?;
+    for store in args.stores().filter(|store| matches!(store, Store::Postgres | Store::Etcd)) {
+        let (program, folder) = (cerrojo.clone(), question.folder.path().to_owned());
+        question.add(format!("two servers on {}", store.name()), move || {
+            let running = store.start(&folder)?;
+            let site = Balanced::start(&program, [&running.url(), &running.url()], &folder)?;
             store::two_workers()?.block_on(measure(&program, &site.nginx.url()))
         });
     }

@@ -16,7 +16,6 @@ pub(super) use self::{
 };
 use crate::{
     Result,
-    aim::{Aim, Bound},
     args::Args,
     harness::{Measurement, Question, length},
     store,
@@ -76,8 +75,6 @@ fn compared_with(
         let site = Rc::clone(&site);
         question.add(contestant, move || site.borrow_mut().measure(contestant, length));
     }
-    question.aims =
-        fenced.iter().map(|name| Aim::new(FIGURE, name, Bound::AtMost(1.3)).by(base)).collect();
     Ok(question)
 }
 

@@ -15,7 +15,6 @@ use cerrojo_testbed::{KubeCluster, KubeScheduler, KubeUser, Process};
 
 use crate::{
     Result,
-    aim::{Aim, Bound},
     args::Args,
     harness::{Measurement, Question, length, pause},
 };
@@ -30,9 +29,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) fn take_over(args: &Args) -> Result<Question> {
     let asks = "from the signal to the leader, TERM or KILL, until the next one starts its work";
-    let mut question =
-        Question::new(args, "kubernetes-take-over", asks)?.compared_with(CLIENT_GO, 5);
-    question.aims = vec![Aim::new(AFTER_EXIT, OURS, Bound::AtMost(0.1)).by(CLIENT_GO)];
+    let question = Question::new(args, "kubernetes-take-over", asks)?.compared_with(CLIENT_GO, 5);
     with_contestants(args, question, |mut election, round| {
         let mut measurement = Measurement::default();
         for (figure, end) in
@@ -56,8 +53,7 @@ pub(super) fn take_over(args: &Args) -> Result<Question> {
 
 pub(super) fn idle(args: &Args) -> Result<Question> {
     let asks = "one leader and two waiting candidates, counted for two minutes";
-    let mut question = Question::new(args, "kubernetes-idle", asks)?.compared_with(CLIENT_GO, 1);
-    question.aims = vec![Aim::new(REQUESTS, OURS, Bound::AtMost(1.0)).by(CLIENT_GO)];
+    let question = Question::new(args, "kubernetes-idle", asks)?.compared_with(CLIENT_GO, 1);
     let (settle, counted) = (length(args, 20_000), length(args, 120_000));
     with_contestants(args, question, move |election, _| {
         pause(settle);

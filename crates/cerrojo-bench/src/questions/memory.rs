@@ -1,60 +1,56 @@
 //! The memory of a held lock and of a waiter.
 
-use std::{sync::mpsc, time::Duration};
-
-use cerrojo_testbed::{EtcdServer, ZooKeeperServer};
+use std::{path::Path, process::Command, sync::mpsc, time::Duration};
 
 use crate::{
     Result,
-    aim::{Aim, Bound},
     args::Args,
     harness::{Measurement, Question},
     process::Worker,
-    store,
+    store::Store,
 };
 
 /// A worker that takes longer has failed.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(crate) fn question(args: &Args) -> Result<Question> {
-    let asks = "resident memory of one process that holds many locks, or waits for them, for each";
-    let mut question = Question::new(args, "memory", asks)?.compared_with("memory", 3);
-    let count = if args.quick { 1_000 } else { 10_000 };
-    let local = store::local_url(&question.folder.path().join("store"));
-    question.add("memory", move || held("memory:", count));
-    question.add("local", move || held_and_waited(&local, count));
-    question.add("etcd", move || {
-        let server = EtcdServer::start()?;
-        held_and_waited(&format!("etcd://{}", server.address()), count)
-    });
-    question.add("zookeeper", move || {
-        let server = ZooKeeperServer::start()?;
-        held_and_waited(&format!("zookeeper://{}", server.address()), count)
-    });
-    let aims = [("memory", 500.0), ("local", 500.0), ("etcd", 1_000.0), ("zookeeper", 1_500.0)];
-    question.aims =
-        aims.map(|(store, most)| Aim::new("a held lock", store, Bound::AtMost(most))).into();
+pub(super) fn of_locks(args: &Args) -> Result<Question> {
+    let asks = "resident memory of one process that holds many locks, for each";
+    let mut question = Question::new(args, "memory", asks)?;
+    let (count, builds) = (if args.quick { 1_000 } else { 5_000 }, args.libraries()?);
+    for store in args.stores() {
+        for (at, build) in builds.iter().enumerate() {
+            let others = builds.iter().skip(1).filter(|_| at == 0).map(|it| it.name("Cerrojo"));
+            let (folder, worker) = (question.folder.path().to_owned(), build.path.clone());
+            question.add_in(store.name(), build.name("Cerrojo"), others.collect(), move || {
+                let output =
+                    output_of(&worker, &["hold-many"], &store.start(&folder)?.url(), count)?;
+                let bytes = output.split(' ').next().unwrap_or_default().parse()?;
+                Ok(Measurement::default().figure("a held lock", "bytes", vec![bytes]))
+            });
+        }
+    }
     Ok(question)
 }
 
-fn held(url: &str, count: u32) -> Result<Measurement> {
-    let output = output_of(&["hold-many"], url, count)?;
-    let (bytes, took) = output.split_once(' ').ok_or("the output of a worker is invalid")?;
-    Ok(Measurement::default().figure("a held lock", "bytes", vec![bytes.parse()?]).figure(
-        "acquiring one",
-        "us",
-        vec![took.parse::<f64>()? * 1e6 / f64::from(count)],
-    ))
-}
-
-fn held_and_waited(url: &str, count: u32) -> Result<Measurement> {
-    let waiter = output_of(&["wait-many"], url, count)?.parse()?;
-    Ok(held(url, count)?.figure("a waiter", "bytes", vec![waiter]))
+pub(super) fn of_waiters(args: &Args) -> Result<Question> {
+    let asks = "resident memory of one process that waits for many locks, for each";
+    let mut question = Question::new(args, "memory-waiters", asks)?;
+    let count = if args.quick { 1_000 } else { 10_000 };
+    // Two lockers on `memory` share no locks.
+    for store in args.stores().filter(|store| *store != Store::Memory) {
+        let (folder, worker) = (question.folder.path().to_owned(), std::env::current_exe()?);
+        question.add(store.name(), move || {
+            let bytes = output_of(&worker, &["wait-many"], &store.start(&folder)?.url(), count)?;
+            Ok(Measurement::default().figure("a waiter", "bytes", vec![bytes.parse()?]))
+        });
+    }
+    Ok(question)
 }
 
 /// Runs the role in a new process, so that no earlier work affects its memory.
-pub(super) fn output_of(role: &[&str], url: &str, count: u32) -> Result<String> {
+pub(super) fn output_of(worker: &Path, role: &[&str], url: &str, count: u32) -> Result<String> {
     let (sender, output) = mpsc::channel();
-    let _worker = Worker::start(&[role, &[url, &count.to_string()]].concat(), sender)?;
+    let _worker =
+        Worker::spawn(Command::new(worker).args(role).arg(url).arg(count.to_string()), sender)?;
     Ok(output.recv_timeout(TIMEOUT)?.line)
 }

@@ -10,24 +10,22 @@ use cerrojo_testbed::EtcdServer;
 
 use crate::{
     Result,
-    aim::{Aim, Bound},
     args::Args,
     harness::{Measurement, Question},
     store,
 };
 
-const BY_US: &str = "cerrojo run NAME -- true, local";
+const BY_US: &str = "cerrojo run NAME -- true";
 const BY_FLOCK: &str = "flock FILE true";
 
 pub(crate) fn question(args: &Args) -> Result<Question> {
-    let asks = "wall time of `true` under a lock that is free, by each command line";
+    let asks = "wall time of `true` under a lock that is free, by each command line. Cerrojo's store is `local`";
     let mut question = Question::new(args, "run", asks)?.compared_with(BY_FLOCK, 20);
     let runs = if args.quick { 5 } else { 25 };
     question.add("true", move || timed(runs, || Command::new("true")));
     add_flock(&mut question, runs);
-    add_cerrojo(&mut question, args, runs);
+    add_cerrojo(&mut question, args, runs)?;
     add_etcdctl(&mut question, runs)?;
-    question.aims = vec![Aim::new("wall time", BY_US, Bound::AtMost(2.0)).by(BY_FLOCK)];
     Ok(question)
 }
 
@@ -40,26 +38,17 @@ fn add_flock(question: &mut Question, runs: u32) {
     }
 }
 
-fn add_cerrojo(question: &mut Question, args: &Args, runs: u32) {
-    let url = store::local_url(&question.folder.path().join("store"));
-    let cerrojo = match args.cerrojo() {
-        Ok(cerrojo) => cerrojo,
-        Err(why) => return question.left_out.push(format!("cerrojo run: {why}")),
-    };
-    // The other two lines show the cost of the processes without a store file, and of one program start.
-    let lines = [
-        (BY_US, vec!["--store", &url, "run", "bench/run", "--"]),
-        (
-            "cerrojo run NAME -- true, memory",
-            vec!["--store", "memory:", "run", "bench/run", "-q", "--"],
-        ),
-        ("cerrojo --version", vec!["--version"]),
-    ];
-    for (name, words) in lines {
-        let (cerrojo, words) =
-            (cerrojo.clone(), Vec::from_iter(words.into_iter().map(str::to_owned)));
-        question.add(name, move || timed(runs, || with_true(&cerrojo, &words)));
+fn add_cerrojo(question: &mut Question, args: &Args, runs: u32) -> Result<()> {
+    let builds = args.programs()?;
+    for (at, build) in builds.iter().enumerate() {
+        let url = store::local_url(&question.folder.path().join(format!("store-{at}")));
+        let others = builds.iter().skip(1).filter(|_| at == 0).map(|other| other.name(BY_US));
+        let (by, cerrojo) = (others.chain([BY_FLOCK.to_owned()]).collect(), build.path.clone());
+        question.add_in("", build.name(BY_US), by, move || {
+            timed(runs, || with_true(&cerrojo, &["--store", &url, "run", "bench/run", "--"]))
+        });
     }
+    Ok(())
 }
 
 fn add_etcdctl(question: &mut Question, runs: u32) -> Result<()> {

@@ -1,43 +1,18 @@
 //! What many locks and many waiters cost, and ten times as many.
 
-use std::{any::Any, path::Path};
-
-use cerrojo::backend::postgres::Postgres;
-use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
-
 use super::memory::output_of;
 use crate::{
     Result,
-    aim::{Aim, Bound},
     args::Args,
     harness::{Measurement, Question},
     load::{Measure, Samples},
-    store,
+    store::Store,
 };
-
-/// The URL of an empty store, and the server or folder that must outlive its use.
-type Fresh = (String, Box<dyn Any>);
-type Start = fn(&Path) -> Result<Fresh>;
-
-const STORES: [(&str, Start); 6] = [
-    ("memory", |_| Ok(("memory:".to_owned(), Box::new(())))),
-    ("local", local),
-    ("redis", redis),
-    ("postgres", postgres),
-    ("etcd", etcd),
-    ("zookeeper", zookeeper),
-];
 
 pub(super) fn held(args: &Args) -> Result<Question> {
     let asks = "one process holds many locks with a TTL of 30 s, then drops them all";
     let mut question = Question::new(args, "scale-held", asks)?.compared_with("", 3);
     add_stores(&mut question, args, "held", 10_000);
-    question.aims = vec![
-        aim(Measure::Processor, "memory, 10000", Bound::AtMost(0.2)),
-        aim(Measure::Processor, "local, 10000", Bound::AtMost(1.0)),
-        aim(Measure::Processor, "redis, 10000", Bound::AtMost(0.5)),
-        aim(Measure::ReleasesByAcquisitions, "redis, 10000", Bound::AtLeast(1.0)),
-    ];
     Ok(question)
 }
 
@@ -45,11 +20,6 @@ pub(super) fn calls(args: &Args) -> Result<Question> {
     let asks = "one process holds very many locks, and makes other calls while they are renewed";
     let mut question = Question::new(args, "scale-calls", asks)?;
     add_stores(&mut question, args, "held-and-called", 100_000);
-    question.aims = vec![
-        aim(Measure::LongestCall, "local, 100000", Bound::AtMost(20.0)),
-        aim(Measure::LongestCall, "redis, 100000", Bound::AtMost(20.0)),
-        aim(Measure::LongestCall, "postgres, 100000", Bound::AtMost(100.0)),
-    ];
     Ok(question)
 }
 
@@ -71,11 +41,11 @@ pub(super) fn waiters(args: &Args) -> Result<Question> {
 
 fn add_stores(question: &mut Question, args: &Args, load: &'static str, count: u32) {
     let count = if args.quick { count / 10 } else { count };
-    for (name, start) in STORES {
+    for store in args.stores().filter(|store| *store != Store::Redlock) {
         let folder = question.folder.path().to_owned();
-        question.add(format!("{name}, {count}"), move || {
-            let (url, _store) = start(&folder)?;
-            measurement(&output_of(&["load", load], &url, count)?)
+        question.add(format!("{}, {count}", store.name()), move || {
+            let (worker, running) = (std::env::current_exe()?, store.start(&folder)?);
+            measurement(&output_of(&worker, &["load", load], &running.url(), count)?)
         });
     }
 }
@@ -86,10 +56,6 @@ fn measurement(output: &str) -> Result<Measurement> {
         let (name, unit) = title(measure);
         measurement.figure(name, unit, samples)
     }))
-}
-
-fn aim(measure: Measure, contestant: &str, wanted: Bound) -> Aim {
-    Aim::new(title(measure).0, contestant, wanted)
 }
 
 fn title(measure: Measure) -> (&'static str, &'static str) {
@@ -103,33 +69,4 @@ fn title(measure: Measure) -> (&'static str, &'static str) {
         Measure::ReleasesByAcquisitions => ("releases by acquisitions, a second", ""),
         Measure::HandOffs => ("hand-offs", "1/s"),
     }
-}
-
-fn local(parent: &Path) -> Result<Fresh> {
-    let folder = tempfile::tempdir_in(parent)?;
-    Ok((store::local_url(&folder.path().join("store")), Box::new(folder)))
-}
-
-fn redis(_: &Path) -> Result<Fresh> {
-    let server = RedisServer::start()?;
-    Ok((format!("redis://127.0.0.1:{}", server.port()), Box::new(server)))
-}
-
-/// With room for three connections of each of a hundred lockers.
-fn postgres(_: &Path) -> Result<Fresh> {
-    let builder = PostgresServer::builder().option("shared_buffers", "128MB");
-    let server = builder.option("max_connections", "320").start()?;
-    let url = server.url("postgres", "app");
-    server.superuser_sql(&Postgres::builder(&url).init_sql()?)?;
-    Ok((url, Box::new(server)))
-}
-
-fn etcd(_: &Path) -> Result<Fresh> {
-    let server = EtcdServer::start()?;
-    Ok((format!("etcd://{}", server.address()), Box::new(server)))
-}
-
-fn zookeeper(_: &Path) -> Result<Fresh> {
-    let server = ZooKeeperServer::start()?;
-    Ok((format!("zookeeper://{}", server.address()), Box::new(server)))
 }

@@ -5,13 +5,11 @@ use std::{rc::Rc, time::Duration};
 use cerrojo::{Instant, Locker, backend::postgres::Postgres};
 use tokio_postgres::{Client, GenericClient, NoTls, Statement};
 
-use super::{Database, Server};
 use crate::{
     Result,
-    aim::{Aim, Bound},
     args::Args,
     harness::{Measurement, Question, length},
-    store,
+    store::{self, Running, Store},
 };
 
 const FIGURE: &str = "transaction";
@@ -32,20 +30,17 @@ struct Account {
     update: Statement,
 }
 
-pub(in super::super) fn ask(args: &Args) -> Result<Question> {
+pub(super) fn question(args: &Args) -> Result<Question> {
     let asks = "begin, update of one row, commit, one after the other on one connection";
-    let mut question =
-        Question::new(args, "postgres-transaction", asks)?.compared_with(BARE, ROUNDS);
-    let (server, length) = (Rc::<Server>::default(), length(args, LENGTH_MS));
-    let same = Rc::clone(&server);
-    question.add(BARE, move || store::two_workers()?.block_on(bare(&server.database()?, length)));
-    question
-        .add(GUARDED, move || store::two_workers()?.block_on(guarded(&same.database()?, length)));
-    question.aims = vec![Aim::new(FIGURE, GUARDED, Bound::AtMost(1.3)).by(BARE)];
+    let mut question = Question::new(args, "fence-transaction", asks)?.compared_with(BARE, ROUNDS);
+    let server = Rc::new(Store::Postgres.start(question.folder.path())?);
+    let (same, length) = (Rc::clone(&server), length(args, LENGTH_MS));
+    question.add(BARE, move || store::two_workers()?.block_on(bare(&server, length)));
+    question.add(GUARDED, move || store::two_workers()?.block_on(guarded(&same, length)));
     Ok(question)
 }
 
-async fn bare(database: &Database, length: Duration) -> Result<Measurement> {
+async fn bare(database: &Running, length: Duration) -> Result<Measurement> {
     let Account { mut client, update } = Account::open(database).await?;
     let (end, mut took) = (Instant::now() + length, Vec::new());
     while Instant::now() < end {
@@ -59,7 +54,7 @@ async fn bare(database: &Database, length: Duration) -> Result<Measurement> {
 }
 
 /// The lock is held all the time, as by a program that works under it.
-async fn guarded(database: &Database, length: Duration) -> Result<Measurement> {
+async fn guarded(database: &Running, length: Duration) -> Result<Measurement> {
     let Account { mut client, update } = Account::open(database).await?;
     let postgres = Postgres::connect(&database.url()).await?;
     let guard = Locker::new(postgres.clone()).acquire("bench").await?;
@@ -76,7 +71,8 @@ async fn guarded(database: &Database, length: Duration) -> Result<Measurement> {
 }
 
 impl Account {
-    async fn open(database: &Database) -> Result<Self> {
+    async fn open(database: &Running) -> Result<Self> {
+        database.renew()?;
         let (client, connection) = tokio_postgres::connect(&database.url(), NoTls).await?;
         // The task ends with the client, whose calls report its errors.
         tokio::spawn(connection);

@@ -1,0 +1,91 @@
+//! The table of locks and their peers.
+
+use cerrojo_bench::peer::Peer;
+
+use super::{Load, Setting};
+use crate::store::Store::{self, Etcd, Local, Memory, Postgres, Redis, Redlock, ZooKeeper};
+
+/// The group of the lock servers. Each other group has the name of its store.
+pub(crate) const SERVE: &str = "serve";
+
+/// One lock library on one store.
+pub(super) struct Lock {
+    /// The locks of a group are compared with each other.
+    pub(super) group: &'static str,
+    pub(super) name: &'static str,
+    pub(super) peer: Peer,
+    pub(super) store: Store,
+    /// The others run only with `--all-peers`.
+    pub(super) is_default: bool,
+}
+
+/// In each group, Cerrojo's locks stand first.
+pub(super) static LOCKS: &[Lock] = &[
+    lock(Memory, "Cerrojo", Peer::Ours),
+    lock(Memory, "Tokio's mutex", Peer::Mutex),
+    lock(Local, "Cerrojo", Peer::Ours),
+    lock(Local, "flock", Peer::Flock),
+    lock(Redis, "Cerrojo", Peer::Ours),
+    lock(Redis, "rslock", Peer::Rslock),
+    lock(Redis, "redis-py", Peer::RedisPy).on_request(),
+    lock(Redis, "python-redis-lock", Peer::PythonRedisLock).on_request(),
+    lock(Redis, "node-redlock", Peer::NodeRedlock).on_request(),
+    lock(Redlock, "Cerrojo", Peer::Ours),
+    lock(Redlock, "rslock", Peer::Rslock),
+    lock(Redlock, "node-redlock", Peer::NodeRedlock).on_request(),
+    lock(Postgres, "Cerrojo", Peer::Ours),
+    lock(Postgres, "upsert and delete", Peer::Upsert),
+    lock(Postgres, "session advisory lock", Peer::SessionAdvisory),
+    lock(Postgres, "transaction advisory lock", Peer::TransactionAdvisory).on_request(),
+    lock(Postgres, "SELECT FOR UPDATE", Peer::RowLock).on_request(),
+    lock(Postgres, "SERIALIZABLE", Peer::Serializable).on_request(),
+    lock(Etcd, "Cerrojo", Peer::Ours),
+    lock(Etcd, "Lock RPC", Peer::LockRpc),
+    lock(ZooKeeper, "Cerrojo", Peer::Ours),
+    lock(ZooKeeper, "ZooKeeper's recipe", Peer::Recipe),
+    lock(ZooKeeper, "Curator", Peer::Curator).on_request(),
+    lock(ZooKeeper, "kazoo", Peer::Kazoo).on_request(),
+    lock(Local, "Cerrojo on local", Peer::Serve).over_http(),
+    lock(Etcd, "Cerrojo on etcd", Peer::Serve).over_http().on_request(),
+    lock(Etcd, "etcd's gateway", Peer::Gateway).over_http(),
+];
+
+const fn lock(store: Store, name: &'static str, peer: Peer) -> Lock {
+    Lock { group: store.name(), name, peer, store, is_default: true }
+}
+
+/// The values of `--lock`.
+pub(crate) fn groups() -> Vec<&'static str> {
+    let mut groups = Vec::from_iter(LOCKS.iter().map(|lock| lock.group));
+    groups.dedup();
+    groups
+}
+
+impl Lock {
+    const fn on_request(self) -> Self {
+        Self { is_default: false, ..self }
+    }
+
+    const fn over_http(self) -> Self {
+        Self { group: SERVE, ..self }
+    }
+
+    pub(super) fn is_ours(&self) -> bool {
+        matches!(self.peer, Peer::Ours | Peer::Serve)
+    }
+
+    /// Whether the lock works in this setting, and the setting means something for it.
+    pub(super) fn can_run(&self, Setting { load, clients, round_trip }: Setting) -> bool {
+        let has_network = self.store.has_server() || self.group == SERVE;
+        let has_load = match load {
+            // The worker has only one mutex or file, whatever the names.
+            Load::Cycles => clients == 1 || !matches!(self.peer, Peer::Mutex | Peer::Flock),
+            Load::HandOffs => clients > 1 && self.store != Memory,
+            // `flock` blocks its thread. To a lock server, turns are hand-offs.
+            Load::Turns => self.peer != Peer::Flock && self.group != SERVE,
+            Load::Readers => matches!(self.peer, Peer::Ours | Peer::Curator),
+            Load::Frozen => self.store == Redlock,
+        };
+        has_load && (has_network || round_trip.is_zero())
+    }
+}
