@@ -1,9 +1,10 @@
-//! Small models whose every state is explored: Redlock, a lease with a fence, and a lock in one record.
+//! Small models whose every state is explored: Redlock, a lease with a fence, a lease that is passed, and a lock in one record.
 //!
 //! They model the algorithms, not Cerrojo's code. What they show holds within their stated bounds.
 
 mod exploration;
 mod fenced_lease;
+mod passing;
 mod record;
 mod redlock;
 
@@ -13,6 +14,7 @@ use exploration::{
     explore,
 };
 use fenced_lease::Fence;
+use passing::Passing;
 use record::{Operator, Queue, Terms};
 use redlock::Redlock;
 
@@ -36,6 +38,14 @@ pub fn explore_all() -> Vec<Exploration> {
         explore("A lease with a fence", &Fence::Whole, Holds),
         explore("A lease without a fence", &Fence::Missing, Fails),
         explore("A lease with a fence that only writes raise", &Fence::RaisedByWrites, Fails),
+        explore("A lease that is passed from task to task", &Passing::Whole, Holds),
+        explore("Passed tokens that the store has not reserved", &Passing::NoReservation, Fails),
+        explore("A lease that is passed with its token", &Passing::SameToken, Fails),
+        explore("Successors that are counted at the grant", &Passing::CountedAtGrant, Fails),
+        explore("A lost lease that is passed", &Passing::PassesLostLease, Fails),
+        explore("A passed lease whose owner id is given out", &Passing::OwnerGivenOut, Fails),
+        explore("A swap that queues the next task at the back", &Passing::Swap, Holds),
+        explore("A swap that keeps the place in the queue", &Passing::SwapKeepsPlace, Fails),
         explore("A lock in one record", &Terms::Whole, Holds),
         explore("A record whose clocks differ by more than the margin", &Terms::NoMargin, Fails),
         explore("A record, with validity from the answer", &Terms::ValidityFromAnswer, Fails),
@@ -106,6 +116,28 @@ mod tests {
         let way = explore("", &Queue::NoChallenge, Fails).way.unwrap();
         let last = "The dead have kept out a live waiter for longer than their terms allow.";
         assert_eq!(way.last().unwrap(), last, "{way:#?}");
+    }
+
+    // Proves: passing
+    #[test]
+    fn each_rule_of_passing_is_needed_and_all_together_are_enough() {
+        for rules in [Passing::Whole, Passing::Swap] {
+            let exploration = explore("", &rules, Holds);
+            assert!(exploration.is_expected, "{exploration:#?}");
+        }
+        let overtaken = "A task has overtaken the other process, which came first.";
+        let two_holders = "Both processes now act as the holder.";
+        for (rules, violation) in [
+            (Passing::NoReservation, "A holder with token 2 follows one with token 2."),
+            (Passing::SameToken, "A holder with token 1 follows one with token 1."),
+            (Passing::CountedAtGrant, overtaken),
+            (Passing::SwapKeepsPlace, overtaken),
+            (Passing::PassesLostLease, two_holders),
+            (Passing::OwnerGivenOut, two_holders),
+        ] {
+            let way = explore("", &rules, Fails).way.unwrap();
+            assert_eq!(way.last().unwrap(), violation, "{way:#?}");
+        }
     }
 
     #[test]
