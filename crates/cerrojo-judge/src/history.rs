@@ -7,8 +7,8 @@ mod parsed;
 mod write;
 
 pub use event::{
-    Answer, Ask, Bounds, Delay, Died, Done, Event, Fault, Kept, Nanos, Note, Op, Outcome, Seen,
-    Setback, Start, Step, Sure, Told, Value,
+    Answer, Ask, Bounds, Delay, Died, Done, Event, Fault, Kept, Nanos, Note, Op, Outcome, Passed,
+    Seen, Setback, Start, Step, Sure, Told, Value,
 };
 pub use parsed::{BadHistory, Call, History, Transcript};
 pub use write::HistoryFile;

@@ -7,6 +7,7 @@ mod grant;
 mod intervals;
 mod locks;
 mod order;
+mod passes;
 mod progress;
 mod resource;
 mod search;
@@ -24,10 +25,12 @@ pub use verdict::{
 /// How many steps the search for one lock or resource may take, unless the caller says otherwise.
 pub const LIMIT: u64 = 10_000_000;
 
-/// Judges safety, as [`judge`] does, and progress.
+/// Judges safety, as [`judge`] does but also for each task that was passed a lease, and progress.
 #[must_use]
 pub fn judge_all(transcript: &Transcript, limit: u64) -> Verdicts {
-    Verdicts { safety: judge(&transcript.history, limit), progress: progress::judge(transcript) }
+    let mut safety = judge(&transcript.history, limit);
+    passes::judge(&transcript.history, &transcript.passes, &mut safety);
+    Verdicts { safety, progress: progress::judge(transcript) }
 }
 
 /// Judges the safety of a history. A search that takes more than `limit` steps leaves its verdict "not decided".

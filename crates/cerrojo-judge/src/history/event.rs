@@ -1,4 +1,4 @@
-//! The lines of a history: events, and the notes that only the verdict on progress reads.
+//! The lines of a history: events, and the notes that only [`judge_all`](crate::judge::judge_all) reads.
 //!
 //! Notes have a type of their own because `Event`, `History` and `Judgement` are released with public fields and variants. One
 //! more would break a program that builds or matches them.
@@ -297,7 +297,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// A line that only the verdict on progress reads. An unknown field is an error.
+/// A line that only [`judge_all`](crate::judge::judge_all) reads. An unknown field is an error.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -305,13 +305,14 @@ impl fmt::Display for Value {
 pub enum Note {
     Bounds(Bounds),
     Delay(Delay),
+    Passed(Passed),
     Seen(Seen),
     Setback(Setback),
 }
 
 impl Note {
     /// The values of the field `event`.
-    pub(super) const EVENTS: [&str; 4] = ["bounds", "delay", "seen", "setback"];
+    pub(super) const EVENTS: [&str; 5] = ["bounds", "delay", "passed", "seen", "setback"];
 }
 
 /// How long the store and its clients may take. With this line, a history says that it has all clients and all faults.
@@ -353,6 +354,23 @@ pub struct Delay {
     /// How much longer a round trip takes. Default: nothing arrives before the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_ms: Option<u64>,
+}
+
+/// A client gives its lease to its next task, without a call. The store goes on seeing the same owner.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Passed {
+    /// After the `done` of the task before, and before the `sure` of the next.
+    pub at_ns: Nanos,
+    /// Who holds the lease.
+    pub client: String,
+    /// The lock.
+    pub name: String,
+    /// The acquisition.
+    pub owner: String,
+    /// The next task's token, if the grant had one.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "token")]
+    pub token: Option<u64>,
 }
 
 /// Somebody asked the store when a lease ends.

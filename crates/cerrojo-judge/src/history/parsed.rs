@@ -6,11 +6,11 @@ use cerrojo::Share;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{
-    Answer, Ask, Bounds, Delay, Died, Done, Event, Fault, Kept, Nanos, Note, Op, Outcome, Seen,
-    Setback, Start, Step, Sure,
+    Answer, Ask, Bounds, Delay, Died, Done, Event, Fault, Kept, Nanos, Note, Op, Outcome, Passed,
+    Seen, Setback, Start, Step, Sure,
 };
 
-/// A history with its [notes](super::Note), which the verdict on progress needs.
+/// A history with its [notes](super::Note), which the verdicts on progress and on passed leases need.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Transcript {
@@ -20,6 +20,8 @@ pub struct Transcript {
     pub bounds: Option<Bounds>,
     /// The faults that only delay, by time.
     pub delays: Vec<Delay>,
+    /// The leases that went from task to task, by time, each with its line in the file.
+    pub passes: Vec<(usize, Passed)>,
     /// What the store said of its leases, each with its line in the file.
     pub seen: Vec<(usize, Seen)>,
     /// What callers were told, each with its line.
@@ -214,6 +216,7 @@ impl Transcript {
             }
         }
         transcript.delays.sort_by_key(|delay| delay.at_ns);
+        transcript.passes.sort_by_key(|(_, passed)| passed.at_ns);
         Ok(Self { history: History::collect(events)?, ..transcript })
     }
 
@@ -229,6 +232,7 @@ impl Transcript {
                 return Err("`names` is empty; list the locks that were asked for".to_owned());
             }
             Note::Bounds(bounds) => self.bounds = Some(bounds),
+            Note::Passed(passed) => self.passes.push((line, passed)),
             Note::Seen(seen) if seen.at_ns <= seen.until_ns => self.seen.push((line, seen)),
             Note::Delay(delay) if delay.at_ns <= delay.until_ns => self.delays.push(delay),
             Note::Setback(setback) if setback.at_ns <= setback.until_ns => {
