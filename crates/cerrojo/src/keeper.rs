@@ -9,18 +9,20 @@
 //! Four types make one held lease. The guard has a `Hold`, which points to the `LeaseRecord` that it shares with the keeper's task.
 //! The record has the backend's lease (in `Kept`) while no task uses it, and the `Published` status, which guards and signals read.
 //!
-//! Read `acquisition`, `hold`, `record`, `renewal` and `release`, in this order.
+//! Read `acquisition`, `hold`, `record`, `renewal` and `release`, in this order. `series` explains how a lease goes from one task to the next.
 
 mod acquisition;
 mod calls;
 pub(crate) mod delegation;
 mod hold;
+pub(crate) mod inbox;
 mod inline_task;
 pub(crate) mod queue;
 mod record;
 mod release;
 mod renewal;
 mod schedule;
+mod series;
 mod shared;
 mod shutdown;
 pub(crate) mod status;

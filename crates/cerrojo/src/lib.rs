@@ -169,6 +169,19 @@
 //!
 //! Requests enter in the order in which they came. [`Locker::lead`] elects a leader, and [`Locker::leaders`] follows the result.
 //!
+//! # Pass a lock among many tasks
+//!
+//! If many tasks want one name for a short time, [`passing`](LockRequest::passing) saves most calls to the store.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> cerrojo::Result<()> {
+//! # let locks = cerrojo::FencedLocker::connect("memory:").await?;
+//! let token = locks.acquire("stock/42").passing().with(async |guard| guard.token()).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! # No upgrade, no re-entrancy
 //!
 //! A writer can become a reader with [`Guard::downgrade`]. A reader cannot become a writer, and nobody takes a name twice.
@@ -247,6 +260,7 @@
 //! | Open a store | [`connect`], [`Options`], [`Drift`], [`init_store`], [`init_store_sql`], [`Initialized`], [`store_exists`], [`backend`] |
 //! | Ask for a lock | [`LockRequest`], [`LockName`], [`Ttl`], [`Wait`], [`BoundTo`], [`IntoLockName`], [`IntoTtl`] |
 //! | Hold it | [`Guard`], [`FencedGuard`], [`ApproximateGuard`], [`AnyGuard`], [`LeaseState`], [`LostSignal`] |
+//! | Pass it among many tasks | [`LockRequest::passing`], [`PassingRequest`], [`PassingGuard`] |
 //! | Protect data | [`fence`], [`FencingToken`], [`StoreId`], [`Claim`] |
 //! | Shares, sets and leaders | [`Share`], [`Permits`], [`AcquireAll`], [`AcquireAny`], [`Guards`], [`JointSignal`], [`Leaders`], [`AfterTerm`] |
 //! | Jobs that run once | [`Once`], [`OnceRequest`], [`Outcome`], [`RunResult`], [`JobInfo`], [`RunInfo`], [`RunState`], [`Occasion`], [`Forget`]; step by step: [`OnceSteps`], [`NextStep`], [`StartedRun`] |
@@ -336,6 +350,7 @@ pub use locks::{
         steps::{NextStep, OnceSteps, Outcome, StartedRun},
     },
     options::Options,
+    passing::{PassingGuard, PassingRequest},
     renewed::{AnyRenewed, Renewed},
     request::{IntoLockName, IntoTtl, LockRequest},
     sets::{AcquireAll, AcquireAny},

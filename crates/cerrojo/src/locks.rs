@@ -16,6 +16,7 @@ pub(crate) mod leaders;
 pub(crate) mod locker;
 pub(crate) mod once;
 pub(crate) mod options;
+pub(crate) mod passing;
 pub(crate) mod renewed;
 pub(crate) mod request;
 mod self_wait;

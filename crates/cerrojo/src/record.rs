@@ -99,7 +99,7 @@ impl Recorder {
     }
 
     fn recorded<B>(&self, backend: Arc<B>) -> Recorded<B> {
-        Recorded { backend, file: Arc::clone(&self.0) }
+        Recorded::new(backend, &self.0)
     }
 
     fn witnessed(&self, options: Options) -> Options {

@@ -26,6 +26,8 @@
 //! |---|---|---|---|
 //! | [`Lease::release`] | a guard is released or dropped | ends this lease | required |
 //! | [`Backend::give_back`] | an acquire has failed, and may have been granted | removes the owner's lease and its waiter, without reading them first | required |
+//! | [`Lease::release_private`] | in place of `Lease::release`, if no user has seen the owner id | ends this lease, which no other process has renewed | `Lease::release` |
+//! | [`Lease::swap`] | in place of that, if a task waits to be [passed](#passing) the lock | ends this lease, and queues that task | `Lease::release_private` |
 //! | [`Backend::release`] | somebody releases by owner id, or a runtime has ended before the release | reads the lease, and ends it if it is still as it was read | `give_back` |
 //! | [`Backend::release_version`] | a lock server releases for its client | ends the lease if it has the version that the client has seen | `Backend::release` |
 //! | [`Lease::abandon`] | a lease is lost, or another process may have taken it over | ends the lease, unless somebody has renewed it since our last answer | `Lease::release` |
@@ -40,6 +42,12 @@
 //! * **Each holder has its own lease,** with its own owner, token and end. The contract holds for each of them.
 //! * **A token is greater than that of every earlier hold which excludes it.**
 //! * **A call by owner id finds the owner's lease, whatever its share.**
+//!
+//! # Passing
+//!
+//! With [`passing`](crate::LockRequest::passing), the tasks of one locker give a lease to each other. That needs nothing of an approximate
+//! store. A fenced store may reserve a token for each of a request's [successors](Request::successors), and hand them out in
+//! [`Lease::pass`]. If it cannot, [`Lease::swap`] may still save a call. With neither, each task releases and the next one acquires.
 //!
 //! # Jobs
 //!

@@ -17,6 +17,7 @@ const CASES: &[&str] = &[
     "break_now_frees_at_once_and_the_holder_reads_lost",
     "a_lease_survives_a_short_outage",
     "tokens_increase_over_prunes",
+    "passing_tasks_of_three_lockers_exclude_each_other_with_rising_tokens",
     "jobs_that_run_fail_or_die_are_skipped_with_one_read",
     "jobs_are_listed_by_name_and_are_no_locks",
     "shares_after_a_downgrade_admit_readers_and_no_writer",

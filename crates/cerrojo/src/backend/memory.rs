@@ -21,7 +21,7 @@ use crate::{
     spi::{
         Acquired, Backend, Break, CALL_LIMIT, Inspect, JobChange, JobChanged, Lease, Refusal,
         Request, not_held,
-        terms::{Terms, lost_unless, methods_from_terms},
+        terms::{Terms, lost_unless, methods_from_terms, take_reserved},
         waiters::keep_place,
     },
 };
@@ -46,6 +46,8 @@ pub struct MemoryLease {
     store: Arc<Store>,
     terms: Terms,
     grant: FencedGrant,
+    /// How many tokens after that of `grant` are left for successors.
+    reserved: u8,
     /// When it ends by the store's last answer.
     ends_at: Instant,
 }
@@ -162,11 +164,16 @@ impl Memory {
         Ok(answer?.map(|granted| self.lease(Terms::granted(request, counted_from), granted)))
     }
 
-    fn lease(&self, terms: Terms, Granted { grant, share, ends_at }: Granted) -> MemoryLease {
+    fn lease(
+        &self,
+        terms: Terms,
+        Granted { grant, reserved, share, ends_at }: Granted,
+    ) -> MemoryLease {
         MemoryLease {
             store: Arc::clone(&self.store),
             terms: Terms { share, ..terms },
             grant,
+            reserved,
             ends_at,
         }
     }
@@ -337,6 +344,10 @@ impl Lease for MemoryLease {
         let (name, owner) = (&self.terms.name, self.terms.owner);
         let released = self.store.call(|tables| tables.release(name, owner));
         lost_unless(released.await?, name)
+    }
+
+    fn pass(&mut self) -> bool {
+        take_reserved(&mut self.grant.number, &mut self.reserved)
     }
 
     async fn is_unchanged(&mut self) -> Result<bool> {

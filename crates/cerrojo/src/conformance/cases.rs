@@ -11,6 +11,7 @@ mod leaders;
 mod loss;
 mod owner_ids;
 mod owners;
+mod passing;
 mod processes;
 mod sets;
 mod shares;
@@ -42,6 +43,7 @@ pub(super) fn all<H: Harness>() -> Vec<Case<H>> {
     cases.extend(several_holders());
     cases.extend(reasons());
     cases.extend(several_names_and_leaders());
+    cases.extend(passed_leases());
     cases.extend(once());
     cases.extend(crowds().map(Case::isolated));
     cases.extend(on_every_runtime().into_iter().flat_map(Case::on_both_runtimes));
@@ -241,6 +243,17 @@ fn several_names_and_leaders<H: Harness>() -> Vec<Case<H>> {
         case!(sets::acquire_any_gets_one_name_and_leaves_the_others_free),
         case!(leaders::a_leader_that_resigns_lets_another_win, Explains),
         case!(leaders::leaders_never_overlap_campaign_again_and_are_observed, NamesHolder),
+    ]
+}
+
+fn passed_leases<H: Harness>() -> Vec<Case<H>> {
+    vec![
+        case!(passing::passing_tasks_of_three_lockers_exclude_each_other_with_rising_tokens),
+        case!(passing::passing_leaves_nothing_when_waiters_give_up_at_any_time),
+        case!(passing::passing_goes_on_after_releases_that_fail),
+        case!(passing::passing_overtakes_no_waiter_of_another_locker, Fifo, ListsWaiters),
+        case!(passing::passed_tokens_are_below_those_of_every_later_grant, Fenced),
+        case!(passing::a_swap_ends_the_old_lease_and_leads_to_one_new_grant),
     ]
 }
 

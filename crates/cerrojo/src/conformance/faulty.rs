@@ -27,7 +27,7 @@ pub enum Call {
     Resume,
     /// [`Lease::renew`].
     Renew,
-    /// [`Lease::release`].
+    /// [`Lease::release`], and the other calls that release a lease, such as [`Lease::swap`].
     Release,
     /// [`Inspect::job`]. It is noted with an owner id of zeros.
     ReadJob,
@@ -116,7 +116,7 @@ impl Faults {
         self.notes().calls.clone()
     }
 
-    /// The store's grants, in the order in which its answers came, lost ones too.
+    /// The store's grants, in the order in which its answers came, lost ones too. A lease that is passed counts again.
     #[must_use]
     pub fn grants(&self) -> Vec<Grant> {
         self.notes().grants.clone()
@@ -142,6 +142,11 @@ impl Faults {
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
         self.0.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_grant<L: Lease>(&self, owner: OwnerId, lease: &L) {
+        let token = L::Token::number(&lease.grant());
+        self.notes().grants.push(Grant { owner, token, at: Instant::now() });
     }
 
     /// Notes the call and says how it fails.
@@ -230,9 +235,7 @@ impl<B: Backend> Faulty<B> {
     async fn ask(&self, request: &Request) -> Result<Acquired<B::Lease>> {
         let answer = self.inner.acquire(request).await?;
         if let Acquired::Granted(lease) = &answer {
-            let token = <B::Lease as Lease>::Token::number(&lease.grant());
-            let grant = Grant { owner: request.owner(), token, at: Instant::now() };
-            self.faults.notes().grants.push(grant);
+            self.faults.note_grant(request.owner(), lease);
         }
         Ok(answer)
     }
@@ -436,6 +439,31 @@ impl<L: Lease> Lease for FaultyLease<L> {
     async fn release_private(&mut self) -> Result<()> {
         let fault = self.faults.called(Call::Release, self.owner);
         self.faults.pass(fault, self.inner.release_private(), drop).await
+    }
+
+    fn pass(&mut self) -> bool {
+        let is_passed = self.inner.pass();
+        if is_passed {
+            self.faults.note_grant(self.owner, &self.inner);
+        }
+        is_passed
+    }
+
+    async fn swap(&mut self, next: &Request) -> Result<bool> {
+        // After a failure this value must still be the old lease, so a fault hits a plain release.
+        if let fault @ Some(_) = self.faults.called(Call::Release, self.owner) {
+            return self
+                .faults
+                .pass(fault, self.inner.release_private(), drop)
+                .await
+                .map(|()| false);
+        }
+        let is_granted = self.inner.swap(next).await?;
+        if is_granted {
+            self.owner = next.owner();
+            self.faults.note_grant(self.owner, &self.inner);
+        }
+        Ok(is_granted)
     }
 
     async fn abandon(&mut self) -> Result<()> {

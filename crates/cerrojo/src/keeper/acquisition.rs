@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::oneshot};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
@@ -19,6 +19,7 @@ use super::{
     queue::QueueSlot,
     record::Others,
     release::Cleanup,
+    series::Series,
     shared::{Of, OwnReleases, Shared},
     shutdown::Step,
 };
@@ -43,22 +44,48 @@ const OUTAGE_PAUSES: Pauses = Pauses::millis(20, 1_000);
 const LATE_GRANTS_MAX: u32 = 3;
 
 /// How a hold begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     /// By a new grant.
     Acquire,
     /// By resuming the lease that the request's owner holds.
     Resume,
+    /// By a new grant, which the release of the hold before may have asked for already.
+    Swap(Box<Swap>),
+}
+
+/// Waits for the answer to a swap that asks for this request.
+pub(crate) struct Swap {
+    granted: oneshot::Receiver<BoxLease>,
+    /// The store may know the request before its acquisition is first polled.
+    cleanup: Cleanup,
+}
+
+impl Swap {
+    /// The sender takes the lease if the swap grants it. Dropping it lets the acquisition ask the store.
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        request: &Request,
+    ) -> (Self, oneshot::Sender<BoxLease>) {
+        let (sender, granted) = oneshot::channel();
+        (Self { granted, cleanup: Cleanup::of_request(shared, request, Step::GiveBack) }, sender)
+    }
+
+    async fn answered(mut self) -> Option<BoxLease> {
+        let lease = (&mut self.granted).await.ok();
+        self.cleanup.disarm();
+        lease
+    }
 }
 
 /// A pending acquisition.
-#[derive(Debug)]
 pub(crate) struct Acquisition {
     pub(crate) start: Start,
     pub(crate) shared: Arc<Shared>,
     pub(crate) request: Request,
     /// Kept until the grant, or by an exclusive lease until it is released. Then the next task of this locker asks the store.
     pub(crate) slot: Option<QueueSlot>,
+    /// For a lease that may be passed on.
+    pub(crate) series: Option<Box<Series>>,
 }
 
 impl Acquisition {
@@ -67,15 +94,19 @@ impl Acquisition {
     pub(crate) fn begin(self, runtime: Handle) -> InlineTask<Result<Hold>> {
         let (open, schedule) = (self.shared.open.token(), Arc::clone(&self.shared.schedule));
         let (kept_on, process) = (runtime.id(), Process::this());
-        let Self { start, shared, mut request, slot } = self;
+        let Self { start, shared, mut request, slot, series } = self;
         let work = async move {
-            let (name, is_resumed) = (request.name().clone(), start == Start::Resume);
-            let lease = match start {
-                Start::Acquire => obtain(&shared, &mut request, &open).await,
-                Start::Resume => Box::pin(resume_here(&shared, &request)).await,
+            let (name, is_resumed) = (request.name().clone(), matches!(start, Start::Resume));
+            let swapped = match start {
+                Start::Swap(swap) => Box::pin(swap.answered()).await,
+                Start::Acquire | Start::Resume => None,
+            };
+            let lease = match is_resumed {
+                false => obtain(&shared, &mut request, &open, swapped).await,
+                true => Box::pin(resume_here(&shared, &request)).await,
             }?;
             let (ttl, others) = (request.ttl(), Others::Ignored);
-            let origin = Origin { name, ttl, slot, open, process, is_resumed, others };
+            let origin = Origin { name, ttl, slot, series, open, process, is_resumed, others };
             Ok(start_hold(&shared, kept_on, lease, origin))
         };
         InlineTask::new(runtime, schedule, process.confine(Box::pin(work), || Err(forked())))
@@ -106,15 +137,19 @@ pub(super) async fn resume(shared: &Shared, request: &Request) -> Result<BoxLeas
 }
 
 /// Asks until there is a grant with the TTL that was asked for and at least half of it left, a refusal, or an error. After a grant
-/// that came too late, a new owner asks at once.
+/// that came too late, a new owner asks at once. `granted` is a lease that the request has got already.
 pub(super) async fn obtain(
     shared: &Arc<Shared>,
     request: &mut Request,
     open: &TaskTrackerToken,
+    mut granted: Option<BoxLease>,
 ) -> Result<BoxLease> {
     for _ in 0..LATE_GRANTS_MAX {
         let mut cleanup = Cleanup::of_request(shared, request, Step::GiveBack);
-        let Attempts { answer, has_failed, may_be_granted } = acquire(shared, request).await;
+        let Attempts { answer, has_failed, may_be_granted } = match granted.take() {
+            Some(lease) => Attempts::granted(lease),
+            None => acquire(shared, request).await,
+        };
         let answer = match answer {
             Ok(Acquired::Granted(lease)) => Ok(lease),
             Ok(Acquired::Refused(refusal)) if !has_failed => {
@@ -170,6 +205,12 @@ pub(super) struct Attempts {
     pub(super) has_failed: bool,
     /// Whether any attempt had an unknown outcome.
     pub(super) may_be_granted: bool,
+}
+
+impl Attempts {
+    fn granted(lease: BoxLease) -> Self {
+        Self { answer: Ok(Acquired::Granted(lease)), has_failed: false, may_be_granted: false }
+    }
 }
 
 /// Asks the store. After a transient error the same owner retries, with [`OUTAGE_PAUSES`], until the request's deadline.

@@ -36,7 +36,7 @@ pub(crate) async fn obtain_for(
 ) -> Result<BoxLease> {
     let open = shared.open.token();
     let mut lease = match origin {
-        OwnerOrigin::New => obtain(shared, request, &open).await?,
+        OwnerOrigin::New => obtain(shared, request, &open, None).await?,
         OwnerOrigin::Named => Box::pin(obtain_named(shared, request)).await?,
     };
     if is_fresh(shared, &lease) {
@@ -159,7 +159,15 @@ async fn withdraw(shared: &Shared, request: &Request, error: Error, may_be_grant
 /// Must be called inside a runtime.
 pub(crate) fn keep(shared: &Arc<Shared>, name: LockName, lease: BoxLease, others: Others) -> Hold {
     let (open, process) = (shared.open.token(), Process::this());
-    let origin =
-        Origin { name, ttl: lease.ttl(), slot: None, open, process, is_resumed: true, others };
+    let origin = Origin {
+        name,
+        ttl: lease.ttl(),
+        slot: None,
+        series: None,
+        open,
+        process,
+        is_resumed: true,
+        others,
+    };
     start_hold(shared, tokio::runtime::Handle::current().id(), lease, origin)
 }

@@ -17,6 +17,7 @@ use super::{
     release::{self, Cleanup},
     renewal::keep,
     schedule::{Scheduled, Ticket, Work},
+    series::Series,
     shared::{KEEPER_LIMIT, Of, OwnHold, Shared},
     status::{LostSignal, Published},
 };
@@ -45,7 +46,9 @@ impl Drop for Hold {
     fn drop(&mut self) {
         self.signal.set_task(0);
         self.forget_if_inherited();
-        if let Some(record) = self.record.take() {
+        if let Some(record) = self.record.take()
+            && !release::pass(&record)
+        {
             record.on_guard_drop();
         }
     }
@@ -80,11 +83,14 @@ impl Hold {
         record.downgrade(&self.signal).await
     }
 
-    /// Releases the lease, or detaches it if it is marked so.
+    /// Passes or releases the lease, or detaches it if it is marked so.
     pub(crate) async fn end(mut self) -> Result<()> {
         self.signal.set_task(0);
         if self.forget_if_inherited() {
             return Err(inherited(self.signal.name()));
+        }
+        if self.record.take_if(|record| release::pass(record)).is_some() {
+            return Ok(());
         }
         let answer = match self.record.take().map(|record| record.end()) {
             Some(Ending::InCaller(task)) => task.await,
@@ -120,6 +126,7 @@ pub(super) struct Origin {
     /// The TTL that was asked for.
     pub(super) ttl: Ttl,
     pub(super) slot: Option<QueueSlot>,
+    pub(super) series: Option<Box<Series>>,
     pub(super) open: TaskTrackerToken,
     pub(super) process: Process,
     pub(super) is_resumed: bool,
@@ -133,7 +140,7 @@ pub(super) fn start_hold(
     lease: BoxLease,
     origin: Origin,
 ) -> Hold {
-    let Origin { name, ttl, slot, open, process, is_resumed, others } = origin;
+    let Origin { name, ttl, slot, mut series, open, process, is_resumed, others } = origin;
     let (validity, grant) = (shared.validity(&lease), lease.grant());
     let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
     let published = published.with_share(lease.share()).sleeping_along(lease.suspended().is_some());
@@ -148,15 +155,17 @@ pub(super) fn start_hold(
     let signal = LostSignal::new(published);
     let slot = slot.filter(|_| lease.share().is_exclusive()).and_then(|slot| slot.held_by(&signal));
     let own = slot.is_none().then(|| shared.own_holds.add(&signal));
+    let passed_at = series.as_mut().and_then(|series| series.next_hold());
     let mut kept = Kept {
-        granted_at: lease.counted_from(),
+        granted_at: passed_at.unwrap_or_else(|| lease.counted_from()),
         renew_at: validity.renew_at(shared.settings.tick),
         lease,
         backoff: Backoff::default(),
         others,
         due: None,
-        _slot: slot,
-        _open: open,
+        slot,
+        series,
+        open,
     };
     let first = kept.first_due();
     // There is no guard yet, so parking cannot fail.

@@ -52,6 +52,22 @@ impl<T: Send + 'static> InlineTask<T> {
         Self { new, started: None, due: None, runtime, schedule }
     }
 
+    /// For work that is handed to a task which may be slow to poll it, or may do so on another runtime.
+    pub(super) fn for_another_task(mut self) -> Self {
+        if let Some(work) = self.take_new() {
+            self.start(work, Waker::noop());
+        }
+        self
+    }
+
+    /// From now on the work is due to move to a task of its own.
+    fn start(&mut self, work: Work<T>, caller: &Waker) {
+        let started = Arc::new(Started { stage: Mutex::new(Stage::Inline(work, caller.clone())) });
+        let at = Instant::now() + SPAWN_AFTER;
+        self.due = self.schedule.add(self.runtime.id(), at, Arc::clone(&started) as _);
+        self.started = Some(started);
+    }
+
     /// As dropping it, but `kept` lives until the work has ended and its output is dropped.
     pub(super) fn abandon(self, kept: impl Send + 'static) {
         drop(self.runtime.clone().spawn(async move {
@@ -79,11 +95,7 @@ impl<T: Send + 'static> Future for InlineTask<T> {
         if let Some(mut work) = self.take_new() {
             let polled = poll(&mut work, context);
             if polled.is_pending() {
-                let stage = Mutex::new(Stage::Inline(work, context.waker().clone()));
-                let started = Arc::new(Started { stage });
-                let at = Instant::now() + SPAWN_AFTER;
-                self.due = self.schedule.add(self.runtime.id(), at, Arc::clone(&started) as _);
-                self.started = Some(started);
+                self.start(work, context.waker());
             }
             return polled;
         }

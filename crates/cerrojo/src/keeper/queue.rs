@@ -3,9 +3,12 @@
 //! A task needs a [`QueueSlot`] to ask the store. Tasks whose shares fit together have slots at the same time. An exclusive hold keeps
 //! its slot until it is released, and any other request until it is granted. So a writer waits in the store's queue while this locker
 //! reads, and stops new readers there.
+//!
+//! A hold that is [passed](super::series) takes the next waiter out of the queue, and the slot goes with the lease.
 
 use std::{
     collections::{BTreeMap, HashMap},
+    fmt::Debug,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -14,14 +17,20 @@ use std::{
 
 use tokio::{
     runtime::{self, Handle},
-    sync::Notify,
+    sync::{Notify, oneshot},
 };
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     schedule::{Due, Schedule, Scheduled, Ticket, Work},
+    series::Series,
     status::LostSignal,
 };
-use crate::{LockName, Share, runtime::scheduling::evict_lifo_slot, spi::Wait};
+use crate::{
+    LockName, Share,
+    runtime::scheduling::evict_lifo_slot,
+    spi::{BoxLease, Request, Wait},
+};
 
 /// The names for which tasks of this locker have a slot.
 #[derive(Debug, Default)]
@@ -76,9 +85,45 @@ struct Waiter {
     share: Share,
     wait: Wait,
     number: u64,
+    /// For a task that takes a lease from the hold before it.
+    successor: Option<Arc<dyn Successor>>,
     woken: Notify,
     /// Whether it has taken its slot or has left.
     is_settled: AtomicBool,
+}
+
+/// A waiting task that may join a [`Series`].
+pub(crate) trait Successor: Debug + Send + Sync {
+    /// Its request, and its runtime.
+    fn terms(&self) -> (&Request, runtime::Id);
+
+    /// Says that [`take_lease`](Self::take_lease) or [`await_swap`](Self::await_swap) follows. False: the task is leaving the queue.
+    fn promise(&self) -> bool;
+
+    fn is_promised(&self) -> bool;
+
+    /// Starts the task's hold.
+    fn take_lease(&self, lease: PassedLease, slot: QueueSlot);
+
+    /// Starts the task's acquisition. Returns the request for the swap, and the way for a lease that the swap grants.
+    fn await_swap(&self, slot: QueueSlot) -> (Request, oneshot::Sender<BoxLease>);
+
+    /// The task waits no longer, and gives up what it was handed. True: it had a promise, and so has left the queue without a slot.
+    fn close(&self) -> bool;
+}
+
+/// A lease between two holds.
+pub(crate) struct PassedLease {
+    pub(super) lease: BoxLease,
+    pub(super) series: Option<Box<Series>>,
+    pub(super) open: TaskTrackerToken,
+}
+
+/// A successor that a hold has taken out of the queue, with the slot for it.
+pub(super) struct Chosen {
+    waiter: Arc<Waiter>,
+    successor: Arc<dyn Successor>,
+    slot: QueueSlot,
 }
 
 /// The caller's side of a waiter, which leaves when this is dropped. A caller may keep its future without polling it, so the keeper
@@ -141,6 +186,25 @@ impl NameQueue {
         woken
     }
 
+    /// The waiters at the head that could take the lease of `series` one after the other, with their numbers.
+    fn successors(&self, series: &Series) -> impl Iterator<Item = (u64, &Arc<dyn Successor>)> {
+        let waiters = self.waiters.iter().flat_map(|waiters| waiters.by_arrival.values());
+        waiters.filter(|waiter| !waiter.wait.is_over()).map_while(|waiter| {
+            let successor = waiter.successor.as_ref().filter(|it| series.fits(it.terms()))?;
+            Some((waiter.number, successor))
+        })
+    }
+
+    /// The first of them, if `hold` has the slot and that waiter's number is at most `last`.
+    fn successor_of(
+        &self,
+        hold: &LostSignal,
+        (series, last): (&Series, u64),
+    ) -> Option<(u64, &Arc<dyn Successor>)> {
+        let has_slot = self.is_held_by(hold) && self.holder_has_slot;
+        self.successors(series).next().filter(|(number, _)| has_slot && *number <= last)
+    }
+
     fn give_up_slot(&mut self, share: Share) {
         self.units = self.units.saturating_sub(units(share));
     }
@@ -171,7 +235,8 @@ impl Queue {
         is_free.then(|| self.given_slot(name, share))
     }
 
-    /// Waits in first-come order for a slot. `None`: the deadline has passed, and others have all slots.
+    /// Waits in first-come order for a slot. `None`: the deadline has passed and others have all slots, or the `successor` was handed
+    /// something instead.
     ///
     /// # Cancel safety
     ///
@@ -179,20 +244,21 @@ impl Queue {
     pub(crate) async fn slot_within(
         self: &Arc<Self>,
         (name, share): (&LockName, Share),
-        wait: Wait,
+        (wait, successor): (Wait, Option<Arc<dyn Successor>>),
         schedule: &Arc<Schedule>,
     ) -> Option<QueueSlot> {
-        let has_slot = match self.enter(name, share, wait) {
-            Some(waiter) => Waiting::new(waiter, schedule).take_slot().await,
-            None => true,
-        };
-        if has_slot { Some(self.given_slot(name, share)) } else { self.try_slot(name, share) }
+        if let Some(waiter) = self.enter((name, share), wait, successor.clone())
+            && !Waiting::new(waiter, schedule).take_slot().await
+        {
+            return self.try_slot(name, share);
+        }
+        successor.is_none_or(|it| !it.is_promised()).then(|| self.given_slot(name, share))
     }
 
     /// Waits for a slot without a deadline.
     #[cfg(test)]
     pub(crate) async fn slot(self: &Arc<Self>, name: &LockName, share: Share) -> QueueSlot {
-        self.slot_within((name, share), Wait::Forever, &Arc::default()).await.unwrap()
+        self.slot_within((name, share), (Wait::Forever, None), &Arc::default()).await.unwrap()
     }
 
     /// The hold that has got an exclusive slot. It may have been downgraded since.
@@ -210,7 +276,12 @@ impl Queue {
     }
 
     /// Adds a waiter. `None`: the caller has got a slot at once.
-    fn enter(self: &Arc<Self>, name: &LockName, share: Share, wait: Wait) -> Option<Arc<Waiter>> {
+    fn enter(
+        self: &Arc<Self>,
+        (name, share): (&LockName, Share),
+        wait: Wait,
+        successor: Option<Arc<dyn Successor>>,
+    ) -> Option<Arc<Waiter>> {
         let mut names = self.names();
         let of_name = names.entry(name.clone()).or_default();
         if of_name.admit_newcomer(share) {
@@ -220,7 +291,8 @@ impl Queue {
         waiters.last += 1;
         let (queue, name, number) = (Arc::clone(self), name.clone(), waiters.last);
         let (woken, is_settled) = Default::default();
-        let waiter = Arc::new(Waiter { queue, name, share, wait, number, woken, is_settled });
+        let waiter =
+            Arc::new(Waiter { queue, name, share, wait, number, successor, woken, is_settled });
         waiters.by_arrival.insert(number, Arc::clone(&waiter));
         Some(waiter)
     }
@@ -247,6 +319,19 @@ impl Queue {
 }
 
 impl QueueSlot {
+    /// Counts the tasks that wait now, before `request` is sent, and notes them in it as its successors.
+    pub(crate) fn plan_series(&self, request: &mut Request, runtime: runtime::Id) -> Box<Series> {
+        let mut series = Series::new(request.clone(), runtime);
+        let names = self.queue.as_ref().map(|queue| queue.names());
+        let of_name = names.as_ref().and_then(|names| names.get(&self.name));
+        let successors = of_name.into_iter().flat_map(|of_name| of_name.successors(&series));
+        if let Some((count, (number, _))) = (1..=Request::SUCCESSORS_MAX).zip(successors).last() {
+            request.set_successors(count);
+            series.last = Some(number);
+        }
+        series
+    }
+
     /// Keeps an exclusive slot for its hold. Any other slot ends.
     pub(super) fn held_by(mut self, hold: &LostSignal) -> Option<HeldSlot> {
         let queue = self.queue.take_if(|_| self.share.is_exclusive())?;
@@ -255,6 +340,43 @@ impl QueueSlot {
         (of_name.holder, of_name.holder_has_slot) = (Some(hold.clone()), true);
         drop(names);
         Some(HeldSlot { queue, hold: hold.clone() })
+    }
+}
+
+impl HeldSlot {
+    /// Whether the next waiter can take the lease of `series`, and has a number of at most `last`.
+    pub(super) fn has_successor(&self, series: &Series, last: u64) -> bool {
+        let names = self.queue.names();
+        let of_name = names.get(self.hold.name());
+        of_name.is_some_and(|of_name| of_name.successor_of(&self.hold, (series, last)).is_some())
+    }
+
+    /// Takes that waiter out of the queue, and gives it the slot of this hold.
+    pub(super) fn take_successor(&self, series: &Series, last: u64) -> Option<Chosen> {
+        let mut names = self.queue.names();
+        let of_name = names.get_mut(self.hold.name())?;
+        let (number, successor) = of_name.successor_of(&self.hold, (series, last))?;
+        let successor = successor.promise().then(|| Arc::clone(successor))?;
+        let waiter = of_name.waiters.as_mut()?.by_arrival.remove(&number)?;
+        (of_name.holder, of_name.holder_has_slot) = (None, false);
+        drop(names);
+        let slot = self.queue.given_slot(self.hold.name(), Share::Exclusive);
+        Some(Chosen { waiter, successor, slot })
+    }
+}
+
+impl Chosen {
+    /// See [`Successor::take_lease`]. The task is woken on this thread, since waking another one would cost more than the pass.
+    pub(super) fn pass(self, lease: PassedLease) {
+        self.successor.take_lease(lease, self.slot);
+        self.waiter.woken.notify_one();
+    }
+
+    /// See [`Successor::await_swap`].
+    pub(super) fn begin_swap(self) -> (Request, oneshot::Sender<BoxLease>) {
+        let swap = self.successor.await_swap(self.slot);
+        self.waiter.woken.notify_one();
+        swap
     }
 }
 
@@ -278,9 +400,9 @@ impl Waiter {
         !self.is_settled.swap(true, Ordering::AcqRel)
     }
 
-    /// A waiter that has not taken the slot that it was given passes it on.
+    /// A waiter that has not taken the slot or the lease that it was given passes it on.
     fn leave(&self) {
-        if !self.settle() {
+        if !self.settle() || self.successor.as_ref().is_some_and(|it| it.close()) {
             return;
         }
         self.queue.change(&self.name, |of_name| {

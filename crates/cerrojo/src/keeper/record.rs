@@ -7,7 +7,7 @@
 //! |---|---|---|---|
 //! | in use | parked | it was granted or renewed | `park` |
 //! | parked | in use | a renewal is due | `take_for_renewal` |
-//! | parked, orphaned | ended | the guard ends | `take_to_end`, `request_end` |
+//! | parked, orphaned | ended | the guard ends | `take_to_end`, `take_to_end_if`, `request_end` |
 //! | in use | ended | the keeper hears that the guard has ended; the validity of a lost lease ends | `receive`, `park`; `mark_ended` |
 //! | parked; in use | orphaned | the keeper's runtime ends | `orphan_if_parked`; `on_keeper_exit` |
 
@@ -23,6 +23,7 @@ use super::{
     calls::{Cause, lost_error},
     queue::HeldSlot,
     schedule::{Due, Ticket},
+    series::Series,
     shared::{Releasing, Shared},
     shutdown::Candidate,
     status::Published,
@@ -105,9 +106,11 @@ pub(super) struct Kept {
     pub(super) others: Others,
     pub(super) due: Option<Due>,
     /// Kept until the lease is released. Then the next task of this locker asks the store.
-    pub(super) _slot: Option<HeldSlot>,
+    pub(super) slot: Option<HeldSlot>,
+    /// For a lease that may be passed on.
+    pub(super) series: Option<Box<Series>>,
     /// Keeps `Locker::close` waiting.
-    pub(super) _open: TaskTrackerToken,
+    pub(super) open: TaskTrackerToken,
 }
 
 /// What the keeper knows of renewals by other processes that have the owner id.
@@ -210,13 +213,20 @@ impl LeaseRecord {
 
     /// Takes a parked lease for good, so that the guard's own task can end it.
     pub(super) fn take_to_end(&self) -> Option<Kept> {
+        self.take_to_end_if(|_| Some(())).map(|(kept, ())| kept)
+    }
+
+    /// As [`LeaseRecord::take_to_end`], but the lease stays if `decide` returns nothing.
+    pub(super) fn take_to_end_if<T>(
+        &self,
+        decide: impl FnOnce(&mut Kept) -> Option<T>,
+    ) -> Option<(Kept, T)> {
         let mut location = self.location();
+        let Location::Parked(kept) = &mut *location else { return None };
+        let decision = decide(kept)?;
         match std::mem::replace(&mut *location, Location::Ended) {
-            Location::Parked(kept) => Some(kept),
-            other => {
-                *location = other;
-                None
-            }
+            Location::Parked(kept) => Some((kept, decision)),
+            _ => None,
         }
     }
 

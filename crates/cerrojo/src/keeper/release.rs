@@ -1,4 +1,4 @@
-//! The end of a hold: the lease is released or detached.
+//! The end of a hold: the lease is released or detached, or it goes to the next hold of its [series](super::series).
 //!
 //! | The call is made by | When | Starts in |
 //! |---|---|---|
@@ -13,16 +13,39 @@ use tokio::runtime::Handle;
 
 use super::{
     calls::{Cause, is_known, lost_error, wait_for_retry},
+    queue::PassedLease,
     record::{EndRequest, Kept, LeaseRecord, Others},
     schedule::Work,
     shared::{Releasing, Shared},
     shutdown::{Candidate, Leftover, Step},
 };
 use crate::{
-    Error, ErrorKind, LockName, OwnerId, Result, clock,
+    Error, ErrorKind, LeaseState, LockName, OwnerId, Result,
+    clock::{self, Instant},
     runtime::{backoff::Backoff, process::spawn_confined, scheduling::evict_lifo_slot},
     spi::{CALL_LIMIT, Request, not_held},
 };
+
+/// Ends the hold by giving its lease to the next task, without a call. False: the hold has to end in another way.
+pub(super) fn pass(record: &LeaseRecord) -> bool {
+    let chosen = record.take_to_end_if(|Kept { series, slot, lease, .. }| {
+        let (series, slot, now) = (series.as_ref()?, slot.as_ref()?, Instant::now());
+        let last = series.last_at(now)?;
+        let is_passed = Handle::try_current().is_ok_and(|here| here.id() == record.runtime)
+            && record.published.read().state == LeaseState::Held
+            && record.shared.validity(lease).is_fresh(now)
+            && slot.has_successor(series, last)
+            // This guard's signals say "released" before the lease has the next token.
+            && record.publish_release().0
+            && lease.pass();
+        Some((is_passed.then(|| slot.take_successor(series, last))??, now))
+    });
+    let Some((mut kept, (next, now))) = chosen else { return false };
+    record.unschedule(&mut kept);
+    record.count_hold(&kept, now);
+    next.pass(PassedLease { lease: kept.lease, series: kept.series, open: kept.open });
+    true
+}
 
 /// Ends the hold in the task that awaits the guard's release.
 pub(super) fn end_in_caller(
@@ -37,7 +60,7 @@ pub(super) fn end_in_caller(
         if is_known(&result) {
             cleanup.disarm();
             // The queue slot passes before a request that waits for this release goes on.
-            drop(kept);
+            finish(kept);
         } else {
             drop(spawn_confined(retry(record, kept, cleanup)));
             evict_lifo_slot();
@@ -58,7 +81,7 @@ pub(super) async fn end_in_keeper(
     if is_known(&result) {
         cleanup.disarm();
         // The queue slot passes before a request that waits for this release goes on.
-        drop(kept);
+        finish(kept);
         end_request.answer(result);
     } else {
         end_request.answer(result);
@@ -95,9 +118,10 @@ async fn attempt(record: &LeaseRecord, kept: &mut Kept) -> Result<()> {
         tell!(debug, lock = name.as_str(), ?answer, "release");
         ("release", answer)
     } else {
-        let release = match record.published.is_given_out() {
-            true => kept.lease.release(),
-            false => kept.lease.release_private(),
+        let release = match (record.published.is_given_out(), &kept.series) {
+            (true, _) => kept.lease.release(),
+            (false, None) => kept.lease.release_private(),
+            (false, Some(_)) => Box::pin(swap(kept)),
         };
         let answer = clock::within(CALL_LIMIT, release).await;
         tell!(debug, lock = name.as_str(), released = matches!(answer, Ok(Ok(()))), "release");
@@ -114,6 +138,25 @@ async fn attempt(record: &LeaseRecord, kept: &mut Kept) -> Result<()> {
         Ok(Ok(())) if kept.others == Others::Seen => Err(not_held(name)),
         Ok(known) => known,
         Err(elapsed) => Err(unknown(step, name).with_source(elapsed)),
+    }
+}
+
+/// Releases the lease of a series. If a successor waits, the same call asks for it.
+async fn swap(Kept { series, slot, lease, .. }: &mut Kept) -> Result<()> {
+    let next = series.as_mut().zip(slot.as_ref()).and_then(|(series, slot)| {
+        Some((slot.take_successor(series, u64::MAX)?.begin_swap(), series))
+    });
+    let Some(((request, granted), series)) = next else { return lease.release_private().await };
+    // In every other case the sender is dropped, also at this call's time limit, and the successor asks the store.
+    series.swapped = lease.swap(&request).await?.then_some(granted);
+    Ok(())
+}
+
+/// Drops a lease that has ended, and passes its queue slot on. After a swap, the lease value may be the successor's.
+fn finish(kept: Kept) {
+    if let Some(successor) = kept.series.and_then(|series| series.swapped) {
+        // Only an acquisition whose runtime has ended takes nothing, and its clean-up releases the lease.
+        drop(successor.send(kept.lease));
     }
 }
 
@@ -156,6 +199,7 @@ async fn retry(record: Arc<LeaseRecord>, mut kept: Kept, mut cleanup: Cleanup) {
         && !is_known(&attempt(&record, &mut kept).await)
     {}
     cleanup.disarm();
+    finish(kept);
 }
 
 fn unknown(step: &str, name: &LockName) -> Error {

@@ -145,13 +145,13 @@ impl Published {
         self.change_at(change).0
     }
 
-    /// Changes the status unless the lease is lost. Returns whether it was changed, and the time of that check.
+    /// Changes the status unless the lease is lost or released. Returns false if it is lost, and the time of that check.
     pub(super) fn change_at(&self, change: impl FnOnce(&mut Status)) -> (bool, Instant) {
         let (mut status, now) = self.lock();
         let lost = status.state_at(now) == LeaseState::Lost;
         if lost {
             status.state = LeaseState::Lost;
-        } else {
+        } else if status.state != LeaseState::Released {
             change(&mut status);
         }
         if let Some(witness) = &self.witness {

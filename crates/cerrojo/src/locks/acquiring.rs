@@ -1,6 +1,6 @@
 //! The core of every locker: from the arguments of a request to a valid hold.
 //!
-//! An acquire reads from top to bottom: [`Core::acquire`], `valid_hold`, `queue_slot`, `ask`. The keeper takes over in `Acquisition::begin`.
+//! An acquire reads from top to bottom: [`Core::acquire`], `valid_hold`, `hold_from_store`, `ask`. The keeper takes over in `Acquisition::begin`.
 
 use std::{
     pin::pin,
@@ -23,7 +23,9 @@ use crate::{
     Activity, BoundTo, Error, ErrorKind, HolderInfo, Identity, LeaseState, LockName, Options,
     OwnerId, Result, Share, Ttl,
     keeper::{
-        Acquisition, Awaited, Hold, Shared, Start, did_nothing, explained, limited,
+        Acquisition, Awaited, Hold, Shared, Start, did_nothing, explained,
+        inbox::{Admitted, Inbox},
+        limited,
         queue::QueueSlot,
     },
     runtime::flag::Flag,
@@ -40,6 +42,8 @@ pub(super) struct Arguments {
     /// Instead of the locker's label.
     pub(super) label: Option<String>,
     pub(super) is_behind_own_holds: bool,
+    /// Whether the lease may be passed from task to task. The caller must not give out its owner id.
+    pub(super) is_passing: bool,
     /// `None`: the task that polls the request.
     pub(super) caller: Option<Box<Caller>>,
     /// Ends the wait when it is set. Unlike a request that is dropped, this one tells when it has left the store's queue.
@@ -65,6 +69,7 @@ impl Default for Arguments {
             bound_to: BoundTo::default(),
             label: None,
             is_behind_own_holds: false,
+            is_passing: false,
             caller: None,
             ended: None,
         }
@@ -84,6 +89,14 @@ impl Clone for Arguments {
             ..*self
         }
     }
+}
+
+/// How a request waits.
+#[derive(Clone, Copy)]
+struct Waiting<'a> {
+    wait: Wait,
+    ended: Option<&'a Flag>,
+    is_passing: bool,
 }
 
 /// What is behind every type of locker. The clones of a locker share it.
@@ -141,8 +154,12 @@ impl Core {
             request.with_wait(wait).with_bound_to(arguments.bound_to.clone())
         };
         let span = tracing::debug_span!("acquire", lock = name.as_str(), ?ttl);
-        let hold =
-            pin!(self.valid_hold((&name, share), (wait, arguments.ended.as_deref()), request));
+        let waiting = Waiting {
+            wait,
+            ended: arguments.ended.as_deref(),
+            is_passing: arguments.is_passing && share.is_exclusive(),
+        };
+        let hold = pin!(self.valid_hold((&name, share), waiting, request));
         let hold = match suspect {
             None => hold.instrument(span).await,
             Some(suspect) => Box::pin(with_warning(suspect, hold).instrument(span)).await,
@@ -159,45 +176,65 @@ impl Core {
     async fn valid_hold(
         &self,
         (name, share): (&LockName, Share),
-        (wait, ended): (Wait, Option<&Flag>),
+        waiting: Waiting<'_>,
         request: impl Fn() -> Request,
     ) -> Result<Hold> {
         let _pending = self.count_pending()?;
-        if wait.is_over() {
+        if waiting.wait.is_over() {
             self.shared.own_releases.wait_for(name, None).await;
         }
         loop {
-            let slot = self.queue_slot((name, share), wait, ended).await?;
-            // A store that answers at once must not keep other tasks from running, the keeper among them.
-            tokio::task::coop::consume_budget().await;
-            // It may have been closed while we waited for the slot.
-            self.check_open()?;
-            let hold = match ended {
-                None => self.ask(name, Start::Acquire, request(), slot)?.await?,
-                Some(ended) => Box::pin(self.ask_until(ended, request(), slot)).await?,
+            // A request that does not wait needs no slot.
+            let slot = match waiting.wait {
+                Wait::No => Some(None),
+                _ => self.shared.queue.try_slot(name, share).map(Some),
+            };
+            let hold = match slot {
+                Some(slot) => self.hold_from_store(name, waiting, &request, slot).await?,
+                None => Box::pin(self.hold_after_others((name, share), waiting, &request)).await?,
             };
             if hold.signal.state() != LeaseState::Lost {
                 return Ok(hold);
             }
-            if wait.is_over() {
+            if waiting.wait.is_over() {
                 return Err(late(name));
             }
         }
     }
 
-    /// Waits behind the other tasks of this locker. A request that does not wait needs no slot.
-    async fn queue_slot(
+    /// Waits behind the other tasks of this locker. Then it asks the store, unless the task before leaves it the lease.
+    async fn hold_after_others(
         &self,
         (name, share): (&LockName, Share),
-        wait: Wait,
-        ended: Option<&Flag>,
-    ) -> Result<Option<QueueSlot>> {
-        if matches!(wait, Wait::No) {
-            return Ok(None);
-        }
-        match self.shared.queue.try_slot(name, share) {
-            None => Box::pin(self.wait_for_slot((name, share), wait, ended)).await,
-            free => Ok(free),
+        waiting: Waiting<'_>,
+        request: &impl Fn() -> Request,
+    ) -> Result<Hold> {
+        let runtime = waiting.is_passing.then(current_runtime).transpose()?;
+        let inbox = runtime.map(|runtime| Inbox::new(&self.shared, request(), runtime));
+        let slot = match self.wait_in_queue((name, share), waiting, inbox.as_ref()).await? {
+            Some(Admitted::Hold(hold)) => return Ok(hold),
+            Some(Admitted::Asked(acquisition)) => return self.answer(name, acquisition).await,
+            Some(Admitted::Slot(slot)) => Some(slot),
+            None => None,
+        };
+        // Boxed: thousands may wait, and few of them ask at a time.
+        Box::pin(self.hold_from_store(name, waiting, request, slot)).await
+    }
+
+    async fn hold_from_store(
+        &self,
+        name: &LockName,
+        Waiting { ended, is_passing, .. }: Waiting<'_>,
+        request: &impl Fn() -> Request,
+        slot: Option<QueueSlot>,
+    ) -> Result<Hold> {
+        // A store that answers at once must not keep other tasks from running, the keeper among them.
+        tokio::task::coop::consume_budget().await;
+        // It may have been closed while we waited for the slot.
+        self.check_open()?;
+        match ended {
+            None => self.ask(name, Start::Acquire, (request(), is_passing), slot)?.await,
+            Some(ended) => Box::pin(self.ask_until(ended, request(), slot)).await,
         }
     }
 
@@ -206,13 +243,14 @@ impl Core {
         &'a self,
         name: &'a LockName,
         start: Start,
-        request: Request,
+        (mut request, is_passing): (Request, bool),
         slot: Option<QueueSlot>,
     ) -> Result<impl Future<Output = Result<Hold>>> {
-        let runtime = tokio::runtime::Handle::try_current().map_err(no_runtime)?;
-        let cancel = request.cancel_handle();
-        let shared = Arc::clone(&self.shared);
-        let work = Acquisition { start, shared, request, slot }.begin(runtime);
+        let runtime = current_runtime()?;
+        let (cancel, shared) = (request.cancel_handle(), Arc::clone(&self.shared));
+        let passed_slot = slot.as_ref().filter(|_| is_passing);
+        let series = passed_slot.map(|slot| slot.plan_series(&mut request, runtime.id()));
+        let work = Acquisition { start, shared, request, slot, series }.begin(runtime);
         Ok(self.answer(name, Awaited::new(work, cancel, name, &self.shared.own_releases)))
     }
 
@@ -240,7 +278,7 @@ impl Core {
         if ended.is_set() {
             return Err(no_longer_wanted(&name));
         }
-        let mut answer = pin!(self.ask(&name, Start::Acquire, request, slot)?);
+        let mut answer = pin!(self.ask(&name, Start::Acquire, (request, false), slot)?);
         if let Either::Left((answer, _)) = select(answer.as_mut(), pin!(ended.wait())).await {
             return answer;
         }
@@ -248,17 +286,22 @@ impl Core {
         answer.await
     }
 
-    async fn wait_for_slot(
+    /// `None`: the request may ask the store without a slot.
+    async fn wait_in_queue<'a>(
         &self,
         (name, share): (&LockName, Share),
-        wait: Wait,
-        ended: Option<&Flag>,
-    ) -> Result<Option<QueueSlot>> {
+        Waiting { wait, ended, .. }: Waiting<'_>,
+        inbox: Option<&'a Arc<Inbox>>,
+    ) -> Result<Option<Admitted<'a>>> {
         let shared = &self.shared;
         let slot = async {
-            match shared.queue.slot_within((name, share), wait, &shared.schedule).await {
-                None => Box::pin(self.last_chance((name, share), wait)).await,
-                slot => Ok(slot),
+            let successor = inbox.map(|inbox| Arc::clone(inbox) as _);
+            let slot = shared.queue.slot_within((name, share), (wait, successor), &shared.schedule);
+            match slot.await.map(Admitted::Slot).or_else(|| inbox?.take()) {
+                None => {
+                    Ok(Box::pin(self.last_chance((name, share), wait)).await?.map(Admitted::Slot))
+                }
+                admitted => Ok(admitted),
             }
         };
         tokio::select! {
@@ -353,7 +396,7 @@ impl Core {
         self.check_open()?;
         let request = Request::new(name.clone(), ttl).with_owner(owner);
         tokio::task::coop::consume_budget().await;
-        let hold = self.ask(name, Start::Resume, request, None)?.await?;
+        let hold = self.ask(name, Start::Resume, (request, false), None)?.await?;
         hold.signal.accept();
         Ok(hold)
     }
@@ -411,9 +454,11 @@ fn closed() -> Error {
     Error::new(ErrorKind::Unavailable, "this locker is closed: the program is shutting down")
 }
 
-fn no_runtime(error: tokio::runtime::TryCurrentError) -> Error {
-    Error::new(ErrorKind::Invalid, "acquire must be called inside a Tokio runtime")
-        .with_source(error)
+fn current_runtime() -> Result<tokio::runtime::Handle> {
+    tokio::runtime::Handle::try_current().map_err(|error| {
+        Error::new(ErrorKind::Invalid, "acquire must be called inside a Tokio runtime")
+            .with_source(error)
+    })
 }
 
 fn no_longer_wanted(name: &LockName) -> Error {

@@ -23,6 +23,7 @@
 mod guard;
 mod locker;
 mod once;
+mod passing;
 mod request;
 mod thread;
 
@@ -30,5 +31,6 @@ pub use self::{
     guard::{AnyGuard, FencedGuard, Guard, Guards},
     locker::{AnyLocker, FencedLocker, Leaders, Locker, connect, connect_with},
     once::OnceRequest,
+    passing::{PassingGuard, PassingRequest},
     request::{AcquireAll, AcquireAny, LockRequest},
 };

@@ -273,18 +273,20 @@ pub(super) fn check_not_lost(signal: &LostSignal) -> Result<()> {
     if signal.state() == LeaseState::Lost { Err(lost_error(signal.name())) } else { Ok(()) }
 }
 
-/// Lets fences take a reference to any type that dereferences to a [`FencedGuard`].
+/// Lets fences take a reference to any type that dereferences to a [`FencedGuard`], or to the type after `as`.
 macro_rules! from_borrowed_guard {
-    ($guard:ty: $($proof:ty),*) => {$(
+    ($guard:ty: $($proof:ty),*) => {
+        from_borrowed_guard!($guard as $crate::FencedGuard: $($proof),*);
+    };
+    ($guard:ty as $target:ty: $($proof:ty),*) => {$(
         impl From<&$guard> for $proof {
             fn from(guard: &$guard) -> Self {
-                Self::from(guard as &$crate::FencedGuard)
+                Self::from(guard as &$target)
             }
         }
     )*};
 }
 
-#[cfg(feature = "blocking")]
 pub(super) use from_borrowed_guard;
 
 // Inside of `with`, `guard` is a reference already.

@@ -16,6 +16,7 @@ use super::{
     any_guard::run_and_release,
     leaders::lead,
     options::check_label,
+    passing::PassingRequest,
     request::{IntoLockName, IntoTtl, share_setters},
     sets::NameList,
 };
@@ -727,6 +728,11 @@ impl<'a, B: Backend> Acquire<'a, B> {
     }
 
     share_setters!();
+
+    /// See [`LockRequest::passing`].
+    pub fn passing(self) -> PassingRequest<'a, Guard<TokenOf<B>>> {
+        PassingRequest::new(&self.locker.core, Guard::new, self.name, self.arguments)
+    }
 
     /// [`Locker::lead`] with these settings. Errors and cancel safety are the same.
     pub async fn lead<A: AfterTerm>(

@@ -8,6 +8,7 @@ use super::{
     acquiring::{Arguments, Core},
     any_guard::{LockGuard, run_and_release},
     leaders::lead,
+    passing::PassingRequest,
 };
 use crate::{AfterTerm, Error, LockName, Result, Ttl, keeper::Hold};
 
@@ -93,6 +94,20 @@ impl<'a, G: LockGuard> LockRequest<'a, G> {
     }
 
     setters!();
+
+    /// Lets the tasks of this locker pass one lease to each other, which saves calls to the store when many of them want one name.
+    ///
+    /// Each task gets a greater fencing token, and the order of arrival stays, also among processes. The lease goes only to tasks that
+    /// waited already when it was asked for: at most 63, and for at most 2 ms. They must ask with this option and the same TTL, on
+    /// the same runtime. Readers, permits and requests that do not wait take no part.
+    ///
+    /// `local`, `memory`, `postgres`, `redis` and `redlock` pass a lease without a call. `etcd` and `zookeeper` make one call in place of two.
+    /// On other fenced stores the option changes only the guard.
+    ///
+    /// The store shows the first task's token and start for all of them, and a break hits whichever task has the lease.
+    pub fn passing(self) -> PassingRequest<'a, G> {
+        PassingRequest::new(self.core, self.guard, self.name, self.arguments)
+    }
 
     /// [`Locker::lead`](crate::Locker::lead) with these settings. Errors and cancel safety are the same.
     pub async fn lead<A: AfterTerm>(

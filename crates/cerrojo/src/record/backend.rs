@@ -1,19 +1,30 @@
 //! Wrappers around a backend and its leases, which record each call and its answer.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use super::file::{Fields, HistoryFile, OpenCall, half, start_of, unless_exclusive};
 use crate::{
     Activity, Break, HolderInfo, JobInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
     clock::Instant,
+    runtime::mutex::Mutex,
     spi::{Acquired, Backend, Inspect, JobChange, JobChanged, Lease, Request},
 };
 
 /// A store whose calls go into a history. [`Recorder::locker`](super::Recorder::locker) makes one.
 #[derive(Debug)]
 pub struct Recorded<B> {
-    pub(super) backend: Arc<B>,
-    pub(super) file: Arc<HistoryFile>,
+    backend: Arc<B>,
+    file: Arc<HistoryFile>,
+    swaps: Arc<Swaps>,
+}
+
+/// The acquires that a swap has begun and not granted, by owner. [`Backend::acquire`] goes on with them.
+type Swaps = Mutex<HashMap<OwnerId, OpenCall>>;
+
+impl<B> Recorded<B> {
+    pub(super) fn new(backend: Arc<B>, file: &Arc<HistoryFile>) -> Self {
+        Self { backend, file: Arc::clone(file), swaps: Arc::default() }
+    }
 }
 
 impl<B: Backend> Recorded<B> {
@@ -22,7 +33,8 @@ impl<B: Backend> Recorded<B> {
     }
 
     fn recorded(&self, name: &LockName, lease: B::Lease) -> RecordedLease<B::Lease> {
-        RecordedLease { lease, name: name.clone(), file: Arc::clone(&self.file) }
+        let (file, swaps) = (Arc::clone(&self.file), Arc::clone(&self.swaps));
+        RecordedLease { lease, name: name.clone(), file, swaps }
     }
 }
 
@@ -34,9 +46,8 @@ impl<B: Backend> Backend for Recorded<B> {
     }
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<Self::Lease>> {
-        let lease = lease_of(request.name(), request.owner(), request.ttl());
-        let share = unless_exclusive(request.share());
-        let mut call = self.file.ask("acquire", Fields { share, ..lease });
+        let begun = self.swaps.lock().remove(&request.owner());
+        let mut call = begun.unwrap_or_else(|| ask_to_acquire(&self.file, request));
         let granted = match self.backend.acquire(request).await {
             Ok(Acquired::Refused(refusal)) => {
                 call.answer("refused", Fields::default());
@@ -91,7 +102,7 @@ impl<B: Backend> Backend for Recorded<B> {
 
     async fn anew(&self) -> Result<Option<Self>> {
         let backend = self.backend.anew().await?.map(Arc::new);
-        Ok(backend.map(|backend| Self { backend, file: Arc::clone(&self.file) }))
+        Ok(backend.map(|backend| Self::new(backend, &self.file)))
     }
 
     async fn close(&self) {
@@ -185,6 +196,11 @@ fn lease_of(name: &LockName, owner: OwnerId, ttl: Ttl) -> Fields {
     Fields { ttl_ms: Some(ttl.get().as_millis()), ..Fields::of(name, owner) }
 }
 
+fn ask_to_acquire(file: &Arc<HistoryFile>, request: &Request) -> OpenCall {
+    let lease = lease_of(request.name(), request.owner(), request.ttl());
+    file.ask("acquire", Fields { share: unless_exclusive(request.share()), ..lease })
+}
+
 fn end_break(mut call: OpenCall, broken: Result<Option<HolderInfo>>) -> Result<Option<HolderInfo>> {
     if matches!(broken, Ok(None)) {
         call.answer("refused", Fields::default());
@@ -198,9 +214,10 @@ fn end_break(mut call: OpenCall, broken: Result<Option<HolderInfo>>) -> Result<O
 /// The lease of a [`Recorded`] store.
 #[derive(Debug)]
 pub struct RecordedLease<L> {
-    pub(super) lease: L,
-    pub(super) name: LockName,
-    pub(super) file: Arc<HistoryFile>,
+    lease: L,
+    name: LockName,
+    file: Arc<HistoryFile>,
+    swaps: Arc<Swaps>,
 }
 
 impl<L: Lease> RecordedLease<L> {
@@ -223,7 +240,7 @@ fn promise<L: Lease>(lease: &L) -> Fields {
     }
 }
 
-fn nothing(_: &()) -> Fields {
+fn nothing<T>(_: &T) -> Fields {
     Fields::default()
 }
 
@@ -286,6 +303,27 @@ impl<L: Lease> Lease for RecordedLease<L> {
 
     async fn release_private(&mut self) -> Result<()> {
         self.ask("release").end(self.lease.release_private().await, nothing)
+    }
+
+    fn pass(&mut self) -> bool {
+        let is_passed = self.lease.pass();
+        if is_passed {
+            let token = L::Token::number(&self.lease.grant()).map(|token| token.to_string());
+            self.file
+                .note("passed", Fields { token, ..Fields::of(&self.name, self.lease.owner()) });
+        }
+        is_passed
+    }
+
+    async fn swap(&mut self, next: &Request) -> Result<bool> {
+        let release = self.ask("release");
+        let acquire = ask_to_acquire(&self.file, next);
+        self.swaps.lock().insert(next.owner(), acquire);
+        let is_granted = release.end(self.lease.swap(next).await, nothing)?;
+        if is_granted && let Some(mut acquire) = self.swaps.lock().remove(&next.owner()) {
+            acquire.answer("ok", promise(&self.lease));
+        }
+        Ok(is_granted)
     }
 
     async fn abandon(&mut self) -> Result<()> {

@@ -110,6 +110,11 @@ impl HistoryFile {
         OpenCall { file: Arc::clone(self), id: Some(id) }
     }
 
+    /// Records an event that takes no time.
+    pub(super) fn note(&self, event: &str, fields: Fields) {
+        self.add(event, Instant::now(), fields);
+    }
+
     pub(super) fn died(&self, client: &str) {
         let at_ns = Instant::now().as_nanos();
         self.write(&Line { event: "died", at_ns, client, fields: Fields::default() });

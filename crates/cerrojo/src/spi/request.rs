@@ -160,8 +160,12 @@ impl Request {
     /// Sets the number of [successors](Request::successors), at most 63.
     #[must_use]
     pub fn with_successors(mut self, successors: u8) -> Self {
-        self.successors = successors.min(Self::SUCCESSORS_MAX);
+        self.set_successors(successors);
         self
+    }
+
+    pub(crate) fn set_successors(&mut self, successors: u8) {
+        self.successors = successors.min(Self::SUCCESSORS_MAX);
     }
 
     /// Sets the owner: to retry after a lost reply, or to resume the owner's lease.

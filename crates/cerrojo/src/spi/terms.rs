@@ -1,5 +1,7 @@
 //! The part of a lease that is the same in every store that ends leases by their TTL.
 
+use std::num::NonZeroU64;
+
 use super::{Request, not_held};
 use crate::{LockName, OwnerId, Result, Share, Ttl, clock::Instant};
 
@@ -73,6 +75,13 @@ macro_rules! methods_from_terms {
     };
 }
 pub(crate) use methods_from_terms;
+
+/// [`Lease::pass`](crate::spi::Lease::pass) for a lease that has reserved the next `left` numbers after its token.
+pub(crate) fn take_reserved(token: &mut NonZeroU64, left: &mut u8) -> bool {
+    let Some(fewer) = left.checked_sub(1) else { return false };
+    (*token, *left) = (token.saturating_add(1), fewer);
+    true
+}
 
 /// The result of a release: an error unless the owner held the lock.
 pub(crate) fn lost_unless(was_held: bool, name: &LockName) -> Result<()> {

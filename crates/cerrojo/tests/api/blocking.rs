@@ -27,6 +27,25 @@ fn threads_lose_no_update() {
     assert_eq!(count.into_inner(), 200);
 }
 
+// Proves: passing
+#[test]
+fn threads_that_pass_a_lease_get_rising_tokens() {
+    let (locks, last) = (locks(), AtomicU64::new(0));
+    let note = |guard: &blocking::PassingGuard<cerrojo::FencedGuard>| {
+        assert!(last.swap(guard.token().get(), Relaxed) < guard.token().get());
+        thread::yield_now();
+        assert_eq!(last.load(Relaxed), guard.token().get());
+    };
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                (0..50).for_each(|_| locks.request("pass").passing().with(note).unwrap())
+            });
+        }
+    });
+    assert_eq!(locks.holder("pass").unwrap(), None);
+}
+
 #[test]
 fn a_guard_outlives_its_locker_is_renewed_and_releases_when_dropped() -> Result<()> {
     let guard = locks().request("renewed").ttl(Duration::from_secs(6)).acquire()?;

@@ -1,6 +1,7 @@
 //! A user's tests may pause Tokio's time. Then every wait of a lock is over at once.
 #![cfg(test)]
 
+mod passing;
 mod shares;
 
 use std::time::Duration;

@@ -99,6 +99,7 @@ impl LocalClient {
             name: request.name().clone(),
             owner: request.owner(),
             share: request.share(),
+            successors: request.successors(),
             ttl_ns: nanos(request.ttl()),
             identity: write_identity(request.identity()),
             // Without a proof, a resume would bind the lease to the resuming process alone.

@@ -11,7 +11,7 @@ use crate::{
     clock::{self, Instant},
     spi::{
         Lease, not_held,
-        terms::{Terms, lost_unless, methods_from_terms},
+        terms::{Terms, lost_unless, methods_from_terms, take_reserved},
     },
 };
 
@@ -50,7 +50,9 @@ impl LocalLease {
     ) -> Result<()> {
         self.check_process()?;
         let sent = Sent::now();
-        self.granted = asked.await?.ok_or_else(|| not_held(&self.terms.name))?;
+        let Granted { ends, share, .. } = asked.await?.ok_or_else(|| not_held(&self.terms.name))?;
+        // The store knows only the first token of a lease that was passed.
+        self.granted = Granted { ends, share, ..self.granted };
         self.terms.renewed(sent.at);
         self.terms.share = self.granted.share;
         self.suspended_ns = sent.suspended_ns;
@@ -98,6 +100,10 @@ impl Lease for LocalLease {
     async fn release(&mut self) -> Result<()> {
         self.check_process()?;
         self.store.release(&self.terms.name, self.terms.owner, self.granted.ends).await
+    }
+
+    fn pass(&mut self) -> bool {
+        take_reserved(&mut self.granted.token, &mut self.granted.reserved)
     }
 
     async fn is_unchanged(&mut self) -> Result<bool> {

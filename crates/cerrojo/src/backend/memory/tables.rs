@@ -64,6 +64,8 @@ pub(super) struct News {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Granted {
     pub(super) grant: FencedGrant,
+    /// How many tokens after the grant's are reserved for this lease.
+    pub(super) reserved: u8,
     pub(super) share: Share,
     pub(super) ends_at: Instant,
 }
@@ -119,7 +121,7 @@ impl Tables {
 
     fn grant(&mut self, store: StoreId, request: &Request, now: Instant) -> Granted {
         let grant = FencedGrant { number: NonZeroU64::MIN.saturating_add(self.last_token), store };
-        self.last_token += 1;
+        self.last_token += 1 + u64::from(request.successors());
         let row = LeaseRow {
             owner: request.owner(),
             grant,
@@ -130,7 +132,7 @@ impl Tables {
             identity: Arc::clone(request.identity()),
             activity: None,
         };
-        let granted = row.granted();
+        let granted = Granted { reserved: request.successors(), ..row.granted() };
         let rows = self.held.entry(request.name().clone()).or_insert_with(|| Vec::with_capacity(1));
         rows.retain(|row| now < row.expires_at);
         rows.push(row);
@@ -354,7 +356,7 @@ impl Waiter {
 
 impl LeaseRow {
     fn granted(&self) -> Granted {
-        Granted { grant: self.grant, share: self.share, ends_at: self.expires_at }
+        Granted { grant: self.grant, reserved: 0, share: self.share, ends_at: self.expires_at }
     }
 
     fn info(&self, name: &LockName, now: Instant) -> HolderInfo {

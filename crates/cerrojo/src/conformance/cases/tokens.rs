@@ -17,10 +17,10 @@ use crate::{
 
 /// The tokens of one name, which have to rise.
 #[derive(Default)]
-struct Rising(Option<u64>);
+pub(super) struct Rising(Option<u64>);
 
 impl Rising {
-    fn next(&mut self, token: Option<u64>) -> Verdict {
+    pub(super) fn next(&mut self, token: Option<u64>) -> Verdict {
         check!(token.is_some(), "a grant without a token");
         check!(token > self.0, "{token:?} after {:?}", self.0);
         check!(token <= Some(FencingToken::MAX), "{token:?} is too large");

@@ -142,7 +142,8 @@ impl Script {
         ));
         let request = Request::new(name(), self.ttl).with_wait(wait);
         let open = shared.open.clone();
-        let acquisition = Acquisition { start: Start::Acquire, shared, request, slot };
+        let acquisition =
+            Acquisition { start: Start::Acquire, shared, request, slot, series: None };
         let acquisition = acquisition.begin(Handle::current());
         let (reply, answer) = oneshot::channel();
         tokio::spawn(async {

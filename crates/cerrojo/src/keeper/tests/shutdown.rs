@@ -126,7 +126,8 @@ fn a_forked_process_gives_back_nothing_of_its_parent() {
     let mut shared = Shared::new(Arc::new(store.clone()), Options::default().for_keeper());
     shared.rescue.process = Process::other();
     let (shared, request) = (Arc::new(shared), Request::new(name(), Ttl::default()));
-    let acquisition = Acquisition { start: Start::Acquire, shared, request, slot: None };
+    let acquisition =
+        Acquisition { start: Start::Acquire, shared, request, slot: None, series: None };
     let guard = runtime.block_on(acquisition.begin(runtime.handle().clone())).unwrap().unwrap();
     drop(runtime);
     drop(guard);

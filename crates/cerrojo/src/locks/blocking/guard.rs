@@ -5,7 +5,11 @@ use std::{fmt, ops::Deref, sync::Arc};
 use super::thread::{LockerThread, block_on};
 use crate::{
     Claim, IntoLockName, JointSignal, LockGuard, Result, Wait,
-    locks::guard::{check_not_lost, from_borrowed_guard, run_until_lost},
+    locks::{
+        any_guard::unless_lost,
+        guard::{check_not_lost, from_borrowed_guard, run_until_lost},
+        self_wait::as_work_of,
+    },
     values::presented::{PresentedGrant, PresentedToken},
 };
 
@@ -66,6 +70,18 @@ impl<G: LockGuard> Guard<G> {
     pub fn run<F: Future<Output: Send> + Send>(&self, work: F) -> Result<F::Output> {
         self.check()?;
         block_on(run_until_lost(&self.lost_signal(), work))?
+    }
+
+    /// Runs `work` on this thread, if the lease is not lost before or after it.
+    pub(super) fn run_here<T>(&self, work: impl FnOnce() -> T) -> Result<T> {
+        self.check()?;
+        let output = as_work_of(&[self.lost_signal()], work);
+        self.check().map(|()| output)
+    }
+
+    /// Releases after work that has this output.
+    pub(super) fn release_after<T>(self, output: T) -> Result<T> {
+        unless_lost(self.release(), output)
     }
 
     /// See [`crate::Guard::release`], also for errors.

@@ -10,7 +10,6 @@ use crate::{
     AfterTerm, IntoLockName, LockGuard, LockName, Result, Wait,
     locks::{
         acquiring::Arguments,
-        any_guard::unless_lost,
         leaders::{campaign, stand_back},
         request::setters,
         self_wait::{Caller, as_work_of},
@@ -81,7 +80,7 @@ pub(super) fn of_this_thread() -> Arguments {
 pub struct LockRequest<'a, G> {
     locker: &'a Locker<G>,
     name: Result<LockName>,
-    arguments: Arguments,
+    pub(super) arguments: Arguments,
 }
 
 impl<G: LockGuard> LockRequest<'_, G> {
@@ -97,10 +96,8 @@ impl<G: LockGuard> LockRequest<'_, G> {
     /// [`Locker::with`] with these settings.
     pub fn with<T>(self, work: impl FnOnce(&Guard<G>) -> T) -> Result<T> {
         let guard = self.acquire()?;
-        guard.check()?;
-        let output = as_work_of(&[guard.lost_signal()], || work(&guard));
-        guard.check()?;
-        unless_lost(guard.release(), output)
+        let output = guard.run_here(|| work(&guard))?;
+        guard.release_after(output)
     }
 
     /// [`Locker::lead`] with these settings.

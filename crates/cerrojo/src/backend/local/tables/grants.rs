@@ -146,7 +146,7 @@ impl Tables {
     }
 
     fn grant(&mut self, ask: &AcquireStep) -> Outcome<Granted> {
-        let token = self.take_token()?;
+        let (token, reserved) = self.take_tokens(ask.successors)?;
         let ends = self.now.saturating_add(ask.ttl_ns);
         let row = params![
             ask.name.as_str(),
@@ -158,7 +158,7 @@ impl Tables {
             ask.proof
         ];
         self.execute(INSERT_LEASE, row)?;
-        Granted::read(token, ends, Share::Exclusive)
+        Ok(Granted { reserved, ..Granted::read(token, ends, Share::Exclusive)? })
     }
 
     fn enqueue(&self, ask: &AcquireStep) -> Outcome<()> {

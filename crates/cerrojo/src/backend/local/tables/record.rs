@@ -157,6 +157,7 @@ pub(crate) struct AcquireStep {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerId,
     pub(crate) share: Share,
+    pub(crate) successors: u8,
     pub(crate) ttl_ns: u64,
     pub(crate) identity: Arc<str>,
     pub(crate) proof: Option<Arc<str>>,
@@ -175,6 +176,8 @@ pub(crate) struct Peer {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Granted {
     pub(crate) token: NonZeroU64,
+    /// How many tokens after that one are reserved for this lease.
+    pub(crate) reserved: u8,
     /// When it ends. Each renewal raises it, so it tells one state of the lease from another.
     pub(crate) ends: u64,
     pub(crate) share: Share,
@@ -194,6 +197,6 @@ impl Granted {
     pub(super) fn read(token: i64, ends: u64, share: Share) -> Outcome<Self> {
         let number = u64::try_from(token).ok().and_then(NonZeroU64::new);
         let token = number.ok_or_else(|| LocalError::LeaseRow(format!("token {token}")))?;
-        Ok(Self { token, ends, share })
+        Ok(Self { token, reserved: 0, ends, share })
     }
 }

@@ -80,7 +80,16 @@ fn job() -> LockName {
 
 fn ask(owner: OwnerId, ttl_ns: u64) -> AcquireStep {
     let (identity, share) = (write_identity(&Identity::default()), Share::Exclusive);
-    AcquireStep { name: job(), owner, share, ttl_ns, identity, proof: None, queued: None }
+    AcquireStep {
+        name: job(),
+        owner,
+        share,
+        successors: 0,
+        ttl_ns,
+        identity,
+        proof: None,
+        queued: None,
+    }
 }
 
 fn owner() -> OwnerId {

@@ -3,6 +3,9 @@
 //!
 //! All names share one counter, so free rows can be deleted at once. Each grant raises it by one, or to the microseconds since
 //! 1970 if that is more. Tokens stay below the mark, and continue above it after a reboot.
+//!
+//! A lease that is passed on reserves the microseconds just before the clock, and only those that no grant has used. So passing never
+//! takes the counter ahead of the clock, and makes at most a million tokens a second.
 
 use rusqlite::params;
 
@@ -26,16 +29,18 @@ pub(super) fn are_low(left: i64) -> bool {
 }
 
 impl Tables {
-    /// The next token. None is left when the clock has passed the mark: then the mark is moved up after the batch.
-    pub(super) fn take_token(&mut self) -> Outcome<i64> {
-        let (next, last): (i64, i64) = self
+    /// The next token, and how many of those right after it are reserved for `successors`. None is left when the clock has passed
+    /// the mark: then the mark is moved up after the batch.
+    pub(super) fn take_tokens(&mut self, successors: u8) -> Outcome<(i64, u8)> {
+        let (next, mark): (i64, i64) = self
             .statement("SELECT next_token, grant_to FROM store")?
             .query_row([], |row| Ok((row.get(0)?, row.get(1)?)))?;
-        let token = next.max(signed(clock_micros()));
-        self.tokens_low |= are_low(last.saturating_sub(token));
-        let next = token.checked_add(1).filter(|_| token <= last).ok_or(LocalError::NoTokens)?;
+        let last = next.max(signed(clock_micros()));
+        let reserved = u8::try_from(last - next).unwrap_or(u8::MAX).min(successors);
+        self.tokens_low |= are_low(mark.saturating_sub(last));
+        let next = last.checked_add(1).filter(|_| last <= mark).ok_or(LocalError::NoTokens)?;
         self.execute("UPDATE store SET next_token = ?1", [next])?;
-        Ok(token)
+        Ok((last - i64::from(reserved), reserved))
     }
 
     /// Moves the mark up when the last batches have come near it. The caller has the write lock.
