@@ -86,10 +86,11 @@ pub(super) enum Cycle {
     Break,
     BreakAtExpiry,
     Stale,
+    Pass,
 }
 
 impl Cycle {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::Acquire,
         Self::Cancel,
         Self::Write,
@@ -105,6 +106,7 @@ impl Cycle {
         Self::Break,
         Self::BreakAtExpiry,
         Self::Stale,
+        Self::Pass,
     ];
 }
 
@@ -126,6 +128,7 @@ impl fmt::Display for Cycle {
             Self::Break => "as it breaks a lock",
             Self::BreakAtExpiry => "as it breaks a lock at expiry",
             Self::Stale => "as it uses an owner id that has ended",
+            Self::Pass => "as its tasks pass a lease to each other",
         })
     }
 }

@@ -1,8 +1,11 @@
 //! One cycle of a worker: it acquires a lock, works on the counters, and lets go in one of the ways that the schedule knows.
 
-use std::{io, time::Duration};
+use std::{cell::RefCell, io, time::Duration};
 
-use cerrojo::{AnyGuard, AnyLocker, Break, LeaseState, LockName, OwnerId, Share, Ttl, clock};
+use cerrojo::{
+    AnyGuard, AnyLocker, Break, FencingToken, LeaseState, LockName, LostSignal, OwnerId,
+    PassingGuard, Share, StoreId, Ttl, clock,
+};
 use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 
 use super::coordination::{Cues, Offer, Offers};
@@ -46,6 +49,9 @@ pub(super) struct Play<'a> {
 
 impl Player<'_> {
     pub(super) async fn play(&mut self, play: &Play<'_>) -> Result<(), Stopped> {
+        if play.cycle == Cycle::Pass {
+            return self.pass(play).await;
+        }
         let Some(mut guard) = self.acquire(play).await? else { return Ok(()) };
         let Some(values) = self.counters.read(&guard) else { return Ok(guard.release().await?) };
         self.step(play, &[Cycle::Write])?;
@@ -54,7 +60,9 @@ impl Player<'_> {
         }
         self.downgrade_at_times(&mut guard).await?;
         match play.cycle {
-            Cycle::Acquire | Cycle::Cancel | Cycle::Write => Ok(guard.release().await?),
+            Cycle::Acquire | Cycle::Cancel | Cycle::Write | Cycle::Pass => {
+                Ok(guard.release().await?)
+            }
             Cycle::Hold | Cycle::Release | Cycle::Drop | Cycle::Stale => {
                 self.end_alone(play, guard).await
             }
@@ -97,9 +105,50 @@ impl Player<'_> {
         Ok(clock::within(limit, request.into_future()).await.ok().transpose()?)
     }
 
-    /// A fault that is aimed at a write needs a writer.
+    /// Five tasks take turns on one lock. The first finds no successors, so it is the others who pass the lease.
+    async fn pass(&mut self, play: &Play<'_>) -> Result<(), Stopped> {
+        let (ttl, wait, cued) = (self.ttl(), self.up_to(500), self.rng.random_range(0..5));
+        let player = RefCell::new(self);
+        let turn = async |task: u32| {
+            let guard = play.locks.acquire(play.lock).ttl(ttl).wait(wait).passing().await?;
+            // The other tasks begin to wait.
+            tokio::task::yield_now().await;
+            if player.borrow_mut().work_in_turn(play, &guard, task == cued)? {
+                guard.release().await?;
+            }
+            Ok::<_, Stopped>(())
+        };
+        let turns = tokio::join!(turn(0), turn(1), turn(2), turn(3), turn(4));
+        <[_; 5]>::from(turns).into_iter().collect()
+    }
+
+    /// Most turns are empty, because a lease is passed only soon after its grant. True: the guard is released, not dropped.
+    fn work_in_turn(
+        &mut self,
+        play: &Play<'_>,
+        guard: &PassingGuard<AnyGuard>,
+        is_cued: bool,
+    ) -> io::Result<bool> {
+        let grant = guard.store_id().zip(guard.token());
+        let counters = counters_of(play.lock, Share::Exclusive, grant);
+        let works = is_cued || self.rng.random_ratio(1, 4);
+        let values = works.then(|| self.counters.read_all(counters, &guard.signal())).flatten();
+        if is_cued {
+            self.step(play, &[Cycle::Pass])?;
+        }
+        if let Some(values) = values {
+            self.counters.write(&values);
+        }
+        Ok(self.rng.random())
+    }
+
+    /// A fault that is aimed at a write needs a writer, and only writers pass a lease.
     pub(super) fn draw_share(&mut self, cycle: Cycle) -> Share {
-        if cycle == Cycle::Write { Share::Exclusive } else { self.workload.draw(&mut self.rng) }
+        if matches!(cycle, Cycle::Write | Cycle::Pass) {
+            Share::Exclusive
+        } else {
+            self.workload.draw(&mut self.rng)
+        }
     }
 
     async fn downgrade_at_times(&mut self, guard: &mut AnyGuard) -> Result<(), Stopped> {
@@ -227,12 +276,21 @@ impl Counters {
 
     /// `None`: the storage refused or did not answer, or the lease is lost.
     pub(super) fn read(&mut self, guard: &AnyGuard) -> Option<Values> {
+        let grant = guard.store_id().zip(guard.token());
+        self.read_all(counters_of(guard.name(), guard.share(), grant), &guard.signal())
+    }
+
+    fn read_all(
+        &mut self,
+        counters: impl Iterator<Item = Counter>,
+        lease: &LostSignal,
+    ) -> Option<Values> {
         let mut read = |counter| {
             let value = done(self.0.read(&counter))?;
             Some((counter, value))
         };
-        let values = counters_of(guard).map(&mut read).collect();
-        if guard.state() == LeaseState::Lost { None } else { values }
+        let values = counters.map(&mut read).collect();
+        if lease.state() == LeaseState::Lost { None } else { values }
     }
 
     /// Adds one to each counter without checking the lease again, and returns whether all writes are known to be done. A holder
@@ -251,15 +309,18 @@ fn done(reply: io::Result<Option<u64>>) -> Option<u64> {
     reply.ok().flatten()
 }
 
-/// The counters of this guard's lock. A restore may give the store a new id. Its tokens then start anew, at a counter of their
+/// The counters of a lock, for this hold. A restore may give the store a new id. Its tokens then start anew, at a counter of their
 /// own.
-fn counters_of(guard: &AnyGuard) -> impl Iterator<Item = Counter> {
-    let is_shared = !guard.share().is_exclusive();
-    let unguarded =
-        Counter { name: format!("{UNGUARDED}{}", guard.name()), token: None, is_shared };
-    let guarded = guard.as_fenced().map(|guard| Counter {
-        name: format!("guarded {} of {:.8}", guard.name(), guard.store_id().to_string()),
-        token: Some(guard.token().get()),
+fn counters_of(
+    lock: &LockName,
+    share: Share,
+    grant: Option<(StoreId, FencingToken)>,
+) -> impl Iterator<Item = Counter> + use<> {
+    let is_shared = !share.is_exclusive();
+    let unguarded = Counter { name: format!("{UNGUARDED}{lock}"), token: None, is_shared };
+    let guarded = grant.map(|(store, token)| Counter {
+        name: format!("guarded {lock} of {:.8}", store.to_string()),
+        token: Some(token.get()),
         is_shared,
     });
     [unguarded].into_iter().chain(guarded)
