@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::{Finding, Judgement, Rule, Verdict};
-use crate::history::{History, Nanos, Op, Passed};
+use crate::history::{History, Nanos, Op, Passed, Sure};
 
 /// A lock and an owner.
 type Lease<'a> = (&'a str, &'a str);
@@ -44,8 +44,14 @@ pub(super) fn judge(history: &History, passes: &[(usize, Passed)], judgement: &m
 struct Grants<'a> {
     /// The owner of each token, for each lock and store.
     owners: HashMap<(&'a str, Option<&'a str>), BTreeMap<u64, &'a str>>,
-    /// The grants of each owner: when each was answered, its store, and the token of its last holder so far.
-    of_lease: HashMap<Lease<'a>, Vec<(Nanos, Option<&'a str>, u64)>>,
+    of_lease: HashMap<Lease<'a>, Vec<Grant<'a>>>,
+}
+
+struct Grant<'a> {
+    answered_ns: Nanos,
+    store: Option<&'a str>,
+    /// The token of its last holder so far.
+    token: u64,
 }
 
 impl<'a> Grants<'a> {
@@ -56,7 +62,11 @@ impl<'a> Grants<'a> {
             let (Some(token), name) = (answer.token, call.ask.name.as_str()) else { continue };
             let store = answer.store.as_deref();
             grants.owners.entry((name, store)).or_default().insert(token, owner);
-            grants.of_lease.entry((name, owner)).or_default().push((answer.at_ns, store, token));
+            grants.of_lease.entry((name, owner)).or_default().push(Grant {
+                answered_ns: answer.at_ns,
+                store,
+                token,
+            });
         }
         grants
     }
@@ -65,13 +75,13 @@ impl<'a> Grants<'a> {
     fn pass(&mut self, pass: &'a Passed) -> Option<String> {
         let Passed { at_ns, client, name, owner, token } = pass;
         let grants = self.of_lease.get_mut(&(name.as_str(), owner.as_str()))?;
-        let (_, store, last) = grants.iter_mut().rfind(|(answered_ns, ..)| answered_ns <= at_ns)?;
-        let before = *last;
+        let grant = grants.iter_mut().rfind(|grant| grant.answered_ns <= *at_ns)?;
+        let before = grant.token;
         let Some(token) = token.filter(|token| *token > before) else {
             return Some(format!("{client} passed a lease without a token above {before}"));
         };
-        *last = token;
-        let mut between = self.owners.get(&(name.as_str(), *store))?.range(before + 1..=token);
+        grant.token = token;
+        let mut between = self.owners.get(&(name.as_str(), grant.store))?.range(before + 1..=token);
         let (granted, _) = between.find(|(_, other)| *other != owner)?;
         Some(format!(
             "{client} passed a lease with token {token}, but a later grant has token {granted}"
@@ -82,7 +92,7 @@ impl<'a> Grants<'a> {
 /// When each client became sure of a lease and until when, and when it stopped being sure.
 #[derive(Default)]
 struct Beliefs<'a> {
-    sure: HashMap<(&'a str, Lease<'a>), Vec<(Nanos, Option<Nanos>)>>,
+    sure: HashMap<(&'a str, Lease<'a>), Vec<&'a Sure>>,
     done: HashMap<(&'a str, Lease<'a>), Vec<Nanos>>,
 }
 
@@ -91,7 +101,7 @@ impl<'a> Beliefs<'a> {
         let mut beliefs = Self::default();
         for sure in &history.sure {
             let all = beliefs.sure.entry((&sure.client, (&sure.name, &sure.owner))).or_default();
-            all.push((sure.at_ns, sure.until_ns));
+            all.push(sure);
         }
         for done in &history.done {
             let all = beliefs.done.entry((&done.client, (&done.name, &done.owner))).or_default();
@@ -104,10 +114,10 @@ impl<'a> Beliefs<'a> {
     fn is_sure(&self, pass: &'a Passed) -> bool {
         let key = (pass.client.as_str(), (pass.name.as_str(), pass.owner.as_str()));
         let mut sure = self.sure.get(&key).into_iter().flatten();
-        sure.rfind(|(at_ns, _)| *at_ns < pass.at_ns).is_some_and(|(since_ns, until_ns)| {
+        sure.rfind(|sure| sure.at_ns < pass.at_ns).is_some_and(|sure| {
             let mut done = self.done.get(&key).into_iter().flatten();
-            until_ns.is_none_or(|until_ns| until_ns > pass.at_ns)
-                && !done.any(|at_ns| (*since_ns..=pass.at_ns).contains(at_ns))
+            sure.until_ns.is_none_or(|until_ns| until_ns > pass.at_ns)
+                && !done.any(|at_ns| (sure.at_ns..=pass.at_ns).contains(at_ns))
         })
     }
 }
