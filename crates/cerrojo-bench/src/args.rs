@@ -4,7 +4,7 @@ use std::{env::current_exe, path::PathBuf, time::Duration};
 
 use clap::{Parser, Subcommand, builder::PossibleValuesParser};
 
-use crate::{Result, fleet_worker, load, questions::speed, store::Store};
+use crate::{Result, fleet_worker, load, store::Store, table};
 
 /// Measures Cerrojo beside other systems, in alternating rounds of one run.
 #[derive(Debug, Parser)]
@@ -15,11 +15,11 @@ pub(crate) struct Args {
     #[arg(value_name = "QUESTION")]
     pub(crate) only: Vec<String>,
     /// Only these of Cerrojo's locks, each with its peers.
-    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(speed::groups()))]
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(table::groups()))]
     pub(crate) lock: Vec<String>,
     /// The loads of `speed`. Default: all but frozen.
     #[arg(long, value_delimiter = ',')]
-    pub(crate) load: Vec<speed::Load>,
+    pub(crate) load: Vec<table::Load>,
     /// The numbers of tasks in `speed`; for hand-offs, of processes. Default: 1,16,64 for cycles, 1 for frozen, otherwise 16.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) tasks: Vec<u32>,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::{
     harness::{Line, Outcome},
-    questions::speed::{Load, Setting, groups},
     report::number,
+    table::{Load, Setting, groups},
 };
 
 /// The load, the number of clients, and the round trip in µs of each column.

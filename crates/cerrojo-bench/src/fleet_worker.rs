@@ -2,6 +2,7 @@
 
 pub(crate) mod etcd;
 mod http;
+mod job;
 mod locks;
 mod sql;
 mod zookeeper;
@@ -15,47 +16,12 @@ use std::{
 };
 
 use cerrojo::{Instant, clock};
-use cerrojo_bench::peer::Peer;
 use redis::{AsyncCommands, AsyncConnectionConfig, aio::MultiplexedConnection};
 use tokio::task::JoinSet;
 
-use self::locks::Locks;
+pub(crate) use self::job::Job;
+use self::locks::{Locks, redis_url};
 use crate::{Result, stdio, store};
-
-/// What one worker does; see [`cerrojo_bench::fleet::Job`].
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Job {
-    /// The library.
-    peer: Peer,
-    #[arg(long, value_delimiter = ',')]
-    nodes: Vec<u16>,
-    #[arg(long)]
-    url: Option<String>,
-    #[arg(long)]
-    name: String,
-    #[arg(long)]
-    own_names: bool,
-    #[arg(long)]
-    shared: bool,
-    #[arg(long)]
-    tasks: u32,
-    #[arg(long)]
-    rounds: usize,
-    #[arg(long)]
-    hold: u64,
-    #[arg(long)]
-    between: u64,
-    #[arg(long)]
-    ttl: u64,
-    #[arg(long)]
-    id: String,
-    #[arg(long, requires = "counter_at")]
-    counter: Option<String>,
-    #[arg(long)]
-    counter_at: Option<u16>,
-    #[arg(long)]
-    format: Option<String>,
-}
 
 /// A counter in a Redis server, and the id of its writer.
 #[derive(Clone)]
@@ -111,10 +77,6 @@ async fn run_cycles(
         pause(job.between).await;
     }
     Ok(cycles)
-}
-
-fn redis_url(port: u16) -> String {
-    format!("redis://127.0.0.1:{port}")
 }
 
 fn now() -> u64 {

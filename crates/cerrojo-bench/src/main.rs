@@ -15,6 +15,7 @@ mod server;
 mod stats;
 mod stdio;
 mod store;
+mod table;
 mod worker;
 
 use std::{error::Error, fs, process::ExitCode};

@@ -11,10 +11,10 @@ mod round_trips;
 mod run;
 mod run50;
 mod scale;
-pub(crate) mod speed;
+mod speed;
 mod transaction;
 
-use crate::{Result, args::Args, harness::Question};
+use crate::{Result, args::Args, harness::Question, table::SERVE};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
@@ -70,7 +70,7 @@ pub(crate) fn needs(args: &Args) -> Result<String> {
     let has =
         |starts: &[&str]| names.iter().any(|name| starts.iter().any(|it| name.starts_with(it)));
     let compares_programs = names.iter().any(|name| ["round-trips", "run"].contains(name))
-        || (has(&[SPEED]) && args.has_lock(speed::SERVE));
+        || (has(&[SPEED]) && args.has_lock(SERVE));
     let runs_program = has(&["balancer", "dead-waiters", "fence-http", "kubernetes", "run50"]);
     let mut needs = Vec::from_iter(args.library.iter().map(|it| format!("cerrojo-bench@{it}")));
     needs.extend(

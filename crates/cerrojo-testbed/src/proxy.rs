@@ -1,6 +1,7 @@
 //! A TCP proxy that breaks the network on purpose, and counts round trips.
 
 mod connection;
+mod lockstep;
 mod pipe;
 mod pump;
 mod round_trips;
@@ -220,35 +221,6 @@ impl Proxy {
             let counts = self.counts();
             io::Error::new(io::ErrorKind::TimedOut, format!("not within {limit:?}: {counts:?}"))
         })
-    }
-
-    /// Counts round trips from now until [`RoundTrips::stop`]: how often the clients have to wait for the server, one wait after
-    /// the other.
-    ///
-    /// Requests that are sent without a wait for each other's replies are one round trip, also on several connections. So is a request
-    /// with the message that it causes to another client. TCP's handshake is one, though the client's `connect` returns at once: its first
-    /// bytes wait instead. Each round trip takes at least 20 ms meanwhile, so keep the client's own timers longer than the whole count.
-    ///
-    /// On a busy machine a count can be too high, so a test asserts the least of several:
-    ///
-    /// ```no_run
-    /// # use cerrojo_testbed::{Proxy, fewest_round_trips};
-    /// # async fn test(proxy: Proxy, acquire: impl AsyncFn()) {
-    /// let fewest = fewest_round_trips(1, || async {
-    ///     let round_trips = proxy.count_round_trips().unwrap();
-    ///     let _guard = acquire().await;
-    ///     round_trips.stop().unwrap()
-    /// });
-    /// assert_eq!(fewest.await, 1);
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// When it counts already; see [`Proxy::delay`].
-    pub fn count_round_trips(&self) -> io::Result<RoundTrips<'_>> {
-        self.tell(Pump::start_counting)??;
-        Ok(RoundTrips { proxy: self })
     }
 
     /// Has the thread do something, and waits until it is done.

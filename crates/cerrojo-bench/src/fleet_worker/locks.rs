@@ -7,7 +7,7 @@ use cerrojo_bench::peer::Peer;
 use rslock::{LockGuard, LockManager};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::{Job, etcd::LockRpc, http::Http, redis_url, sql::Sql, zookeeper::Recipe};
+use super::{Job, etcd::LockRpc, http::Http, sql::Sql, zookeeper::Recipe};
 use crate::Result;
 
 /// A library's lock, as one task uses it.
@@ -105,6 +105,10 @@ impl Locks {
         }
         Ok(())
     }
+}
+
+pub(super) fn redis_url(port: u16) -> String {
+    format!("redis://127.0.0.1:{port}")
 }
 
 async fn connect_rslock(job: &Job) -> Result<LockManager> {

@@ -1,12 +1,10 @@
 //! The one benchmark of locks: each lock beside its peers, under each load, all measured by the same worker.
 
 mod figures;
-mod locks;
 
 use std::{
     cell::RefCell,
     collections::{BTreeMap, btree_map::Entry},
-    fmt,
     path::PathBuf,
     rc::Rc,
     time::Duration,
@@ -20,17 +18,14 @@ use cerrojo_bench::{
 };
 use cerrojo_testbed::{Direction, Proxy};
 
-pub(crate) use self::locks::{SERVE, groups};
-use self::{
-    figures::Round,
-    locks::{LOCKS, Lock},
-};
+use self::figures::Round;
 use crate::{
     Result,
     args::{Args, Build},
     harness::{Measurement, Question, length, pause},
     server::Server,
     store::{Running, Store},
+    table::{LOCKS, Load, Lock, Setting, groups},
 };
 
 const ASKS: &str = "acquire and release at once, again and again. The CPU is that of one cycle";
@@ -38,31 +33,6 @@ const ROUNDS: u32 = 5;
 
 /// Java is slow until its JIT compiler has worked.
 const JAVA_WARM_UP: Duration = Duration::from_secs(3);
-
-/// What the clients do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Load {
-    /// Each task of one process has its own lock name.
-    Cycles,
-    /// Processes of one task each want one name. A client that takes the lock again is no hand-off.
-    HandOffs,
-    /// The tasks of one process want one name.
-    Turns,
-    /// The tasks of one process share one name as readers.
-    Readers,
-    /// Cycles on Redlock while one node is frozen.
-    Frozen,
-}
-
-/// The conditions under which locks are compared.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Setting {
-    pub(crate) load: Load,
-    /// The number of tasks, or of processes.
-    pub(crate) clients: u32,
-    /// What a proxy adds. At zero there is no proxy.
-    pub(crate) round_trip: Duration,
-}
 
 /// One lock of the table, in one build and one setting.
 struct Entrant {
@@ -272,28 +242,6 @@ fn warm_up(zookeeper: &Running) -> Result<()> {
         fleet.finish()?;
     }
     Ok(())
-}
-
-impl fmt::Display for Setting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (load, clients) = match self.load {
-            Load::Cycles => ("cycles", ["task", "tasks"]),
-            Load::HandOffs => ("hand-offs", ["process", "processes"]),
-            Load::Turns => ("turns", ["task", "tasks"]),
-            Load::Readers => ("readers", ["task", "tasks"]),
-            Load::Frozen => ("cycles with a frozen node", ["task", "tasks"]),
-        };
-        write!(
-            f,
-            "{load}, {} {}",
-            self.clients,
-            if self.clients == 1 { clients[0] } else { clients[1] }
-        )?;
-        if !self.round_trip.is_zero() {
-            write!(f, ", {} ms", self.round_trip.as_micros() as f64 / 1e3)?;
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

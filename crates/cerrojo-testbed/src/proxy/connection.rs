@@ -18,8 +18,8 @@ use rustix::{
 };
 
 use super::{
+    lockstep::Lockstep,
     pipe::{Flow, Pipe, Rule, Verdict},
-    round_trips::Lockstep,
 };
 
 /// The rules of both directions.

@@ -21,8 +21,8 @@ use rustix::{
 
 use super::{
     connection::{Connection, Lobby, Reception, Rules},
+    lockstep::Lockstep,
     pipe::{Counts, Direction, Rule},
-    round_trips::Lockstep,
 };
 use crate::{port::Port, time::now};
 

@@ -1,18 +1,8 @@
 //! Counts the round trips that an operation takes one after the other, without measuring its time.
-//!
-//! While it counts, the proxy holds every reply and every handshake. When the traffic has been calm for a while, all that can be
-//! sent without a reply has been sent. The proxy then lets the held replies pass together, and that is one round trip.
 
-use std::{
-    io,
-    time::{Duration, Instant},
-};
+use std::io;
 
-use super::{Counts, Proxy, pump::Pump};
-
-/// How long no byte must arrive before the held replies pass. It is less than the 40 ms for which Linux delays an ACK, so a
-/// request that Nagle's algorithm keeps back costs a round trip, as it does on a network.
-const CALM: Duration = Duration::from_millis(20);
+use super::{Proxy, pump::Pump};
 
 /// How often [`fewest_round_trips`] tries at most.
 const ATTEMPTS_MAX: usize = 30;
@@ -21,7 +11,38 @@ const ATTEMPTS_MAX: usize = 30;
 #[derive(Debug)]
 #[must_use = "dropping it ends the count"]
 pub struct RoundTrips<'a> {
-    pub(super) proxy: &'a Proxy,
+    proxy: &'a Proxy,
+}
+
+impl Proxy {
+    /// Counts round trips from now until [`RoundTrips::stop`]: how often the clients have to wait for the server, one wait after
+    /// the other.
+    ///
+    /// Requests that are sent without a wait for each other's replies are one round trip, also on several connections. So is a request
+    /// with the message that it causes to another client. TCP's handshake is one, though the client's `connect` returns at once: its first
+    /// bytes wait instead. Each round trip takes at least 20 ms meanwhile, so keep the client's own timers longer than the whole count.
+    ///
+    /// On a busy machine a count can be too high, so a test asserts the least of several:
+    ///
+    /// ```no_run
+    /// # use cerrojo_testbed::{Proxy, fewest_round_trips};
+    /// # async fn test(proxy: Proxy, acquire: impl AsyncFn()) {
+    /// let fewest = fewest_round_trips(1, || async {
+    ///     let round_trips = proxy.count_round_trips().unwrap();
+    ///     let _guard = acquire().await;
+    ///     round_trips.stop().unwrap()
+    /// });
+    /// assert_eq!(fewest.await, 1);
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// When it counts already; see [`Proxy::delay`].
+    pub fn count_round_trips(&self) -> io::Result<RoundTrips<'_>> {
+        self.tell(Pump::start_counting)??;
+        Ok(RoundTrips { proxy: self })
+    }
 }
 
 impl RoundTrips<'_> {
@@ -58,29 +79,4 @@ pub async fn fewest_round_trips<F: Future<Output = u32>>(
         }
     }
     fewest
-}
-
-/// The thread's side of a count: when the held replies pass next, and how often they have.
-#[derive(Debug)]
-pub(super) struct Lockstep {
-    pub(super) round_trips: u32,
-    traffic: Counts,
-    calm_since: Instant,
-}
-
-impl Lockstep {
-    pub(super) fn new(traffic: Counts, now: Instant) -> Self {
-        Self { round_trips: 0, traffic, calm_since: now }
-    }
-
-    /// When the held replies pass, unless there is more traffic before.
-    pub(super) fn due(&self) -> Instant {
-        self.calm_since + CALM
-    }
-
-    pub(super) fn observe(&mut self, traffic: Counts, now: Instant) {
-        if traffic != self.traffic {
-            (self.traffic, self.calm_since) = (traffic, now);
-        }
-    }
 }

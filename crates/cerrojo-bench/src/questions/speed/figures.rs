@@ -4,8 +4,11 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use cerrojo_bench::fleet::Cycle;
 
-use super::{Load, Setting};
-use crate::{harness::Measurement, stats::Spread};
+use crate::{
+    harness::Measurement,
+    stats::Spread,
+    table::{Load, Setting},
+};
 
 /// A request has certainly arrived after this time. Two concurrent requests may arrive in any order.
 const LATER: Duration = Duration::from_millis(5);

@@ -1,26 +1,52 @@
-//! The table of locks and their peers.
+//! The table of locks and their peers, and the settings in which they are compared.
+
+use std::{fmt, time::Duration};
 
 use cerrojo_bench::peer::Peer;
 
-use super::{Load, Setting};
 use crate::store::Store::{self, Etcd, Local, Memory, Postgres, Redis, Redlock, ZooKeeper};
 
 /// The group of the lock servers. Each other group has the name of its store.
 pub(crate) const SERVE: &str = "serve";
 
+/// What the clients do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Load {
+    /// Each task of one process has its own lock name.
+    Cycles,
+    /// Processes of one task each want one name. A client that takes the lock again is no hand-off.
+    HandOffs,
+    /// The tasks of one process want one name.
+    Turns,
+    /// The tasks of one process share one name as readers.
+    Readers,
+    /// Cycles on Redlock while one node is frozen.
+    Frozen,
+}
+
+/// The conditions under which locks are compared.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setting {
+    pub(crate) load: Load,
+    /// The number of tasks, or of processes.
+    pub(crate) clients: u32,
+    /// What a proxy adds. At zero there is no proxy.
+    pub(crate) round_trip: Duration,
+}
+
 /// One lock library on one store.
-pub(super) struct Lock {
+pub(crate) struct Lock {
     /// The locks of a group are compared with each other.
-    pub(super) group: &'static str,
-    pub(super) name: &'static str,
-    pub(super) peer: Peer,
-    pub(super) store: Store,
+    pub(crate) group: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) peer: Peer,
+    pub(crate) store: Store,
     /// The others run only with `--all-peers`.
-    pub(super) is_default: bool,
+    pub(crate) is_default: bool,
 }
 
 /// In each group, Cerrojo's locks stand first.
-pub(super) static LOCKS: &[Lock] = &[
+pub(crate) static LOCKS: &[Lock] = &[
     lock(Memory, "Cerrojo", Peer::Ours),
     lock(Memory, "Tokio's mutex", Peer::Mutex),
     lock(Local, "Cerrojo", Peer::Ours),
@@ -70,12 +96,12 @@ impl Lock {
         Self { group: SERVE, ..self }
     }
 
-    pub(super) fn is_ours(&self) -> bool {
+    pub(crate) fn is_ours(&self) -> bool {
         matches!(self.peer, Peer::Ours | Peer::Serve)
     }
 
     /// Whether the lock works in this setting, and the setting means something for it.
-    pub(super) fn can_run(&self, Setting { load, clients, round_trip }: Setting) -> bool {
+    pub(crate) fn can_run(&self, Setting { load, clients, round_trip }: Setting) -> bool {
         let has_network = self.store.has_server() || self.group == SERVE;
         let has_load = match load {
             // The worker has only one mutex or file, whatever the names.
@@ -87,5 +113,27 @@ impl Lock {
             Load::Frozen => self.store == Redlock,
         };
         has_load && (has_network || round_trip.is_zero())
+    }
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (load, clients) = match self.load {
+            Load::Cycles => ("cycles", ["task", "tasks"]),
+            Load::HandOffs => ("hand-offs", ["process", "processes"]),
+            Load::Turns => ("turns", ["task", "tasks"]),
+            Load::Readers => ("readers", ["task", "tasks"]),
+            Load::Frozen => ("cycles with a frozen node", ["task", "tasks"]),
+        };
+        write!(
+            f,
+            "{load}, {} {}",
+            self.clients,
+            if self.clients == 1 { clients[0] } else { clients[1] }
+        )?;
+        if !self.round_trip.is_zero() {
+            write!(f, ", {} ms", self.round_trip.as_micros() as f64 / 1e3)?;
+        }
+        Ok(())
     }
 }
