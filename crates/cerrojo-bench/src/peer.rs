@@ -11,6 +11,8 @@ use std::{
 pub enum Peer {
     /// Cerrojo.
     Ours,
+    /// Cerrojo, whose tasks pass a lease to each other.
+    Passing,
     /// `cerrojo serve`, asked by a plain HTTP/1.1 client.
     Serve,
     /// The HTTP gateway of etcd, asked by the same client.
@@ -67,6 +69,7 @@ impl Peer {
     fn program(self) -> Program {
         match self {
             Self::Ours => Program::Own("ours"),
+            Self::Passing => Program::Own("passing"),
             Self::Serve => Program::Own("serve"),
             Self::Gateway => Program::Own("gateway"),
             Self::Rslock => Program::Own("rslock"),
@@ -93,6 +96,7 @@ impl Peer {
     pub fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",
+            Self::Passing => "passing",
             Self::Serve => "serve",
             Self::Gateway => "gateway",
             Self::Rslock => "rslock",

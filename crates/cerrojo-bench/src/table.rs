@@ -47,26 +47,33 @@ pub(crate) struct Lock {
 
 /// In each group, Cerrojo's locks stand first.
 pub(crate) static LOCKS: &[Lock] = &[
+    lock(Memory, "Cerrojo, passing", Peer::Passing),
     lock(Memory, "Cerrojo", Peer::Ours),
     lock(Memory, "Tokio's mutex", Peer::Mutex),
+    lock(Local, "Cerrojo, passing", Peer::Passing),
     lock(Local, "Cerrojo", Peer::Ours),
     lock(Local, "flock", Peer::Flock),
+    lock(Redis, "Cerrojo, passing", Peer::Passing),
     lock(Redis, "Cerrojo", Peer::Ours),
     lock(Redis, "rslock", Peer::Rslock),
     lock(Redis, "redis-py", Peer::RedisPy).on_request(),
     lock(Redis, "python-redis-lock", Peer::PythonRedisLock).on_request(),
     lock(Redis, "node-redlock", Peer::NodeRedlock).on_request(),
+    lock(Redlock, "Cerrojo, passing", Peer::Passing),
     lock(Redlock, "Cerrojo", Peer::Ours),
     lock(Redlock, "rslock", Peer::Rslock),
     lock(Redlock, "node-redlock", Peer::NodeRedlock).on_request(),
+    lock(Postgres, "Cerrojo, passing", Peer::Passing),
     lock(Postgres, "Cerrojo", Peer::Ours),
     lock(Postgres, "upsert and delete", Peer::Upsert),
     lock(Postgres, "session advisory lock", Peer::SessionAdvisory),
     lock(Postgres, "transaction advisory lock", Peer::TransactionAdvisory).on_request(),
     lock(Postgres, "SELECT FOR UPDATE", Peer::RowLock).on_request(),
     lock(Postgres, "SERIALIZABLE", Peer::Serializable).on_request(),
+    lock(Etcd, "Cerrojo, passing", Peer::Passing),
     lock(Etcd, "Cerrojo", Peer::Ours),
     lock(Etcd, "Lock RPC", Peer::LockRpc),
+    lock(ZooKeeper, "Cerrojo, passing", Peer::Passing),
     lock(ZooKeeper, "Cerrojo", Peer::Ours),
     lock(ZooKeeper, "ZooKeeper's recipe", Peer::Recipe),
     lock(ZooKeeper, "Curator", Peer::Curator).on_request(),
@@ -97,13 +104,14 @@ impl Lock {
     }
 
     pub(crate) fn is_ours(&self) -> bool {
-        matches!(self.peer, Peer::Ours | Peer::Serve)
+        matches!(self.peer, Peer::Ours | Peer::Passing | Peer::Serve)
     }
 
     /// Whether the lock works in this setting, and the setting means something for it.
     pub(crate) fn can_run(&self, Setting { load, clients, round_trip }: Setting) -> bool {
         let has_network = self.store.has_server() || self.group == SERVE;
         let has_load = match load {
+            _ if self.peer == Peer::Passing => load == Load::Turns,
             // The worker has only one mutex or file, whatever the names.
             Load::Cycles => clients == 1 || !matches!(self.peer, Peer::Mutex | Peer::Flock),
             Load::HandOffs => clients > 1 && self.store != Memory,

@@ -2,7 +2,7 @@
 
 use std::{fs::File, sync::Arc, time::Duration};
 
-use cerrojo::{AnyGuard, AnyLocker};
+use cerrojo::{AnyGuard, AnyLocker, PassingGuard};
 use cerrojo_bench::peer::Peer;
 use rslock::{LockGuard, LockManager};
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -15,6 +15,7 @@ use crate::Result;
 pub(super) enum Locks {
     Ours(AnyLocker),
     OurReader(AnyLocker),
+    Passing(AnyLocker),
     Rslock(LockManager),
     Sql(Arc<Sql>),
     LockRpc(Arc<LockRpc>),
@@ -27,6 +28,7 @@ pub(super) enum Locks {
 
 pub(super) enum Held {
     Ours(AnyGuard),
+    Passing(PassingGuard<AnyGuard>),
     Rslock(LockGuard),
     Sql { owner: i64 },
     LockRpc { key: Vec<u8> },
@@ -45,6 +47,7 @@ impl Locks {
             (Peer::Ours, _) if job.shared => Self::OurReader(connect_ours(job).await?),
             (other, _) if job.shared => return Err(format!("{other} has no readers here").into()),
             (Peer::Ours, _) => Self::Ours(connect_ours(job).await?),
+            (Peer::Passing, _) => Self::Passing(connect_ours(job).await?),
             (Peer::Rslock, _) => Self::Rslock(connect_rslock(job).await?),
             (Peer::Mutex, _) => Self::Mutex(Arc::default()),
             (Peer::NoLock, _) => Self::NoLock,
@@ -80,6 +83,7 @@ impl Locks {
         Ok(match self {
             Self::Ours(locks) => Held::Ours(locks.acquire(name).ttl(ttl).await?),
             Self::OurReader(locks) => Held::Ours(locks.acquire(name).shared().ttl(ttl).await?),
+            Self::Passing(locks) => Held::Passing(locks.acquire(name).ttl(ttl).passing().await?),
             Self::Rslock(locks) => Held::Rslock(locks.acquire(name, ttl).await?),
             Self::Sql(sql) => Held::Sql { owner: sql.take(name, ttl_ms).await? },
             Self::LockRpc(lock) => Held::LockRpc { key: lock.take(name).await? },
@@ -94,6 +98,7 @@ impl Locks {
     pub(super) async fn release(&self, name: &str, held: Held) -> Result<()> {
         match (self, held) {
             (_, Held::Ours(guard)) => guard.release().await?,
+            (_, Held::Passing(guard)) => guard.release().await?,
             (_, Held::Rslock(guard)) => guard.release().await,
             (Self::Sql(sql), Held::Sql { owner }) => sql.release(name, owner).await?,
             (Self::LockRpc(lock), Held::LockRpc { key }) => lock.release(key).await?,

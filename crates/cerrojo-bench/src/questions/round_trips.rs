@@ -28,8 +28,9 @@ const FIGURES: [&str; 6] =
 const ATTEMPTS: usize = 3;
 /// Time for the requests of one step to end before the next is counted.
 const SETTLING: Duration = Duration::from_millis(20);
-/// Longer than a twentieth of the default TTL, after which a store with sessions takes a client as idle.
-const LONG: Duration = Duration::from_secs(2);
+/// Longer than a twentieth of the default TTL, after which a store with sessions takes a client as idle. It ends before a waiter's
+/// first heartbeat on Redis, which comes after 2 s.
+const LONG: Duration = Duration::from_millis(1_700);
 /// An attempt that takes longer has failed.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
