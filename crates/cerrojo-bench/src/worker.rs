@@ -44,7 +44,7 @@ async fn bytes_of_each<G>(
     count: u32,
     acquire: impl AsyncFn(String) -> cerrojo::Result<G>,
 ) -> Result<f64> {
-    let _warm_up = acquire("bench/warm-up".to_owned()).await?;
+    drop(acquire("bench/warm-up".to_owned()).await?);
     let (before, mut held) = (process::resident_bytes()?, Vec::new());
     for number in 0..count {
         held.push(acquire(format!("bench/held/{number}")).await?);

@@ -21,9 +21,14 @@ pub(super) fn of_locks(args: &Args) -> Result<Question> {
         for (at, build) in builds.iter().enumerate() {
             let others = builds.iter().skip(1).filter(|_| at == 0).map(|it| it.name("Cerrojo"));
             let (folder, worker) = (question.folder.path().to_owned(), build.path.clone());
+            // The workers of older commits can hold only fenced locks.
+            let may_fail = at > 0 && matches!(store, Store::Redis | Store::Redlock);
             question.add_in(store.name(), build.name("Cerrojo"), others.collect(), move || {
-                let output =
-                    output_of(&worker, &["hold-many"], &store.start(&folder)?.url(), count)?;
+                let running = store.start(&folder)?;
+                let output = match output_of(&worker, &["hold-many"], &running.url(), count) {
+                    Err(_) if may_fail => return Ok(Measurement::default()),
+                    output => output?,
+                };
                 let bytes = output.split(' ').next().unwrap_or_default().parse()?;
                 Ok(Measurement::default().figure("a held lock", "bytes", vec![bytes]))
             });

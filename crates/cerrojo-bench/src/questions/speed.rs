@@ -29,7 +29,8 @@ use crate::{
 };
 
 const ASKS: &str = "acquire and release at once, again and again. The CPU is that of one cycle";
-const ROUNDS: u32 = 5;
+/// An even number, so that each order of the contestants comes equally often.
+const ROUNDS: u32 = 4;
 
 /// Java is slow until its JIT compiler has worked.
 const JAVA_WARM_UP: Duration = Duration::from_secs(3);
