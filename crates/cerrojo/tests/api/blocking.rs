@@ -39,7 +39,7 @@ fn threads_that_pass_a_lease_get_rising_tokens() {
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
-                (0..50).for_each(|_| locks.request("pass").passing().with(note).unwrap())
+                (0..50).for_each(|_| locks.request("pass").passing().with(note).unwrap());
             });
         }
     });
