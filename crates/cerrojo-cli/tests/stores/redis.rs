@@ -2,7 +2,7 @@
 
 mod redlock;
 
-use cerrojo_testbed::RedisServer;
+use cerrojo_testbed::{Proxy, RedisServer, fewest_round_trips};
 use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 use serde_json::Value;
@@ -90,6 +90,7 @@ const TESTS: Tests<Servers> = &[
     ("there_is_nothing_to_make", there_is_nothing_to_make),
     ("a_lock_without_an_end_is_freed_as_its_break_says", a_lock_without_an_end),
     ("a_run_says_why_its_renewals_fail", a_run_says_why_its_renewals_fail),
+    ("a_job_starts_after_three_round_trips", a_job_starts_after_three_round_trips),
     ("a_nested_run_does_not_wait_for_its_outer_run_on_a_slow_store", nested_on_a_slow_store),
 ];
 
@@ -164,7 +165,7 @@ fn a_run_says_why_its_renewals_fail(servers: &Servers) {
 // Proves: self-wait
 fn nested_on_a_slow_store(servers: &Servers) {
     let site = servers.store();
-    let proxy = cerrojo_testbed::Proxy::start(site.server.port()).unwrap();
+    let proxy = Proxy::start(site.server.port()).unwrap();
     proxy
         .delay(cerrojo_testbed::Direction::ToClient, std::time::Duration::from_millis(1_200))
         .unwrap();
@@ -173,4 +174,19 @@ fn nested_on_a_slow_store(servers: &Servers) {
         [env!("CARGO_BIN_EXE_cerrojo"), "--store", &slow, "run", "x", "-w", "40s", "--", "true"];
     let run = site.world.run(&[&["run", "x", "-s", "--"], &inner[..]].concat());
     assert!(run.code() == 75 && run.stderr.contains("deadlock"), "{run:?}");
+}
+
+/// They are TCP's handshake, the login with all checks, and the acquire. The server knows the script from the first attempt.
+fn a_job_starts_after_three_round_trips(servers: &Servers) {
+    let site = servers.store();
+    let proxy = Proxy::start(site.server.port()).unwrap();
+    let world = World::on(format!("redis://:{PASSWORD}@{}", proxy.address()));
+    let fewest = fewest_round_trips(3, || async {
+        let round_trips = proxy.count_round_trips().unwrap();
+        let runner = world.enter("in", &["x"]);
+        let count = round_trips.stop().unwrap();
+        world.leave("in", runner);
+        count
+    });
+    assert_eq!(cerrojo_tests::runtime().block_on(fewest), 3);
 }

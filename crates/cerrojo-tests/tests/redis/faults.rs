@@ -9,6 +9,7 @@ mod keys;
 mod late;
 mod outage;
 mod refused;
+mod round_trips;
 mod settings;
 mod site;
 
@@ -33,6 +34,7 @@ fn tests() -> impl Iterator<Item = Trial> {
         late::tests(),
         outage::tests(),
         refused::tests(),
+        round_trips::tests(),
         settings::tests(),
     ];
     groups.into_iter().flatten()

@@ -59,6 +59,9 @@ fn all() -> Vec<Trial> {
         batches::a_batch_does_not_release_a_lease_that_was_renewed_since,
         batches::a_dropped_caller_does_not_affect_the_rest_of_its_batch,
         batches::releases_that_are_refused_together_each_hear_why,
+        batches::each_call_of_a_batch_keeps_its_own_ttl_and_label,
+        batches::a_batch_leaves_a_free_lock_to_its_waiter,
+        batches::a_batch_of_releases_serves_waiters_and_spares_other_owners,
         foreign::foreign_locks_are_listed_and_shown_without_their_secret,
         foreign::a_foreign_lock_is_broken_at_its_expiry,
     ];

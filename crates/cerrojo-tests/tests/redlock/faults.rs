@@ -11,6 +11,7 @@ mod overtaken;
 mod quorum;
 mod readers;
 mod restarts;
+mod round_trips;
 mod site;
 mod users;
 mod waiters;
@@ -34,6 +35,7 @@ fn tests() -> impl Iterator<Item = Trial> {
         quorum::tests(),
         readers::tests(),
         restarts::tests(),
+        round_trips::tests(),
         batches::tests(),
         users::tests(),
         waiters::tests(),

@@ -41,7 +41,8 @@
 //!
 //! A request can arrive after its own retry, or after another process has renewed the lease. An acquire therefore carries a
 //! deadline, and a renewal never shortens a lease. Each renewal raises the lease's end, and a release or break acts only on the end
-//! that it has seen. The scripts compute that end from `TIME` and `PTTL`, because existing ACL rules lack `PEXPIRETIME`.
+//! that it has seen. The scripts compute that end from `TIME` and `PTTL`, because existing ACL rules lack `PEXPIRETIME`. If the owner
+//! id has never left its guard, no other process can have renewed the lease, and the release checks only the owner.
 //!
 //! # TLS
 //!
@@ -67,6 +68,7 @@ pub(super) mod script;
 mod sentinels;
 mod server;
 pub(super) mod timing;
+mod wire;
 
 pub use backend::{Redis, RedisLease};
 pub use config::Builder;

@@ -1,8 +1,10 @@
 //! Requests and answers that arrive late. They must neither leave a lock behind nor end a newer lease.
 
 use cerrojo::{
-    ErrorKind, LeaseState, OwnerId, clock,
-    spi::{Backend, Break, Lease, Request},
+    ErrorKind, LeaseState, OwnerId,
+    backend::redis::{Redis, RedisLease},
+    clock,
+    spi::{Acquired, Backend, Break, Lease, Request},
 };
 use cerrojo_testbed::{Direction, Process, Proxy, Reply};
 use cerrojo_tests::{
@@ -10,6 +12,7 @@ use cerrojo_tests::{
     faults::{
         FaultSite,
         overtaken::{SLOW_LIMIT, Two},
+        redis::calls,
     },
     goes_on, granted, kind, millis, test, ttl,
 };
@@ -26,6 +29,10 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("a_request_that_arrives_late_leaves_nothing", late_request),
         // Proves: unknown-outcome
         test("a_request_that_is_repeated_after_a_batch_takes_nothing_late", after_a_batch),
+        // Proves: unknown-outcome
+        test("a_batch_that_comes_after_its_limit_takes_nothing", late_batch),
+        // Proves: unknown-outcome
+        test("a_late_release_by_a_guard_leaves_the_next_holder_alone", private_release),
         // Proves: unknown-outcome
         test("a_client_stopped_before_it_reads_is_never_handed_what_has_expired", stopped_client),
         test("a_stopped_client_that_waits_enters_when_the_lock_is_free", stopped_waiter),
@@ -81,6 +88,38 @@ async fn after_a_batch() -> Outcome {
     relay.heal()?;
     eventually("their answers", || Ok(relay.counts()?.to_client.arrived > before)).await?;
     assert_eq!(others.list(None, 100).await?, []);
+    Ok(())
+}
+
+async fn ask_for_many(store: &Redis, count: usize) -> Vec<cerrojo::Result<Acquired<RedisLease>>> {
+    let ask = async |number| {
+        store.acquire(&Request::new(format!("lock-{number}").parse()?, ttl(60_000))).await
+    };
+    join_all((0..count).map(ask)).await
+}
+
+/// A client for which the server knows the scripts of a batch.
+async fn batching(site: &Site) -> Outcome<Redis> {
+    let store = site.by_proxy(SLOW_LIMIT).await?;
+    for count in [1, 16] {
+        for answer in ask_for_many(&store, count).await {
+            let Acquired::Granted(mut lease) = answer? else { return Err("refused".into()) };
+            lease.release().await?;
+        }
+    }
+    Ok(store)
+}
+
+async fn late_batch() -> Outcome {
+    let site = Site::start()?;
+    let store = batching(&site).await?;
+    let before = calls(&site.server, "evalsha")?;
+    site.proxy.strand()?;
+    assert!(ask_for_many(&store, 16).await.iter().all(Result::is_err));
+    site.proxy.heal()?;
+    // Three calls go alone.
+    eventually("the late batch", || Ok(calls(&site.server, "evalsha")? > before + 3)).await?;
+    assert_eq!(site.server.command(&["DBSIZE"])?, "0");
     Ok(())
 }
 
@@ -186,6 +225,19 @@ async fn leave() -> Outcome {
     eventually("the end of the queue", || two.site.has_key(QUEUE).map(|is_there| !is_there))
         .await?;
     goes_on(&next).await?;
+    Ok(next.release().await?)
+}
+
+/// The owner id has never left the guard, so the release names no end of the lease.
+async fn private_release() -> Outcome {
+    let two = Two::meet(Site::start()?).await?;
+    two.slow.acquire("a").await?.release().await?;
+    let guard = two.slow.acquire("a").ttl(ttl(60_000)).await?;
+    two.is_late(guard.release()).await?;
+    two.others.break_lock(&"a".parse()?, Break::Now).await?;
+    let next = two.others.acquire("a").ttl(ttl(60_000)).await?;
+    two.site.arrive().await?;
+    assert!(two.site.has_key(LOCK)?, "released for another owner");
     Ok(next.release().await?)
 }
 

@@ -1,11 +1,16 @@
 //! Concurrent calls are batched, and each gets its own answer.
 
 use cerrojo::{
-    ErrorKind, LockName, Result,
+    ErrorKind, Identity, LockName, Result,
     backend::redis::{Redis, RedisLease},
-    spi::{Acquired, Backend, Lease, Request},
+    spi::{Acquired, Backend, Inspect, Lease, Request},
 };
-use cerrojo_tests::{Outcome, queue::QueueSite, ttl};
+use cerrojo_tests::{
+    Outcome,
+    queue::QueueSite,
+    ttl,
+    waiter::{NAME, Waiter},
+};
 use futures_util::future::join_all;
 use tokio::{runtime::Builder, task::spawn_blocking};
 
@@ -139,5 +144,75 @@ pub(crate) async fn releases_that_are_refused_together_each_hear_why(site: Site)
     let answers = join_all(leases.iter_mut().map(Lease::release)).await;
     let kinds: Vec<_> = answers.into_iter().map(|answer| answer.unwrap_err().kind()).collect();
     assert_eq!(kinds, [ErrorKind::Unavailable; 20]);
+    Ok(())
+}
+
+pub(crate) async fn each_call_of_a_batch_keeps_its_own_ttl_and_label(site: Site) -> Outcome {
+    let (store, names) = (warm(&site, "").await?, names());
+    let terms = |number: usize| ([60_000, 600_000][number % 2], format!("label {}", number % 3));
+    let ask = async |(number, name): (usize, &LockName)| {
+        let (ttl_ms, label) = terms(number);
+        let identity = Identity { label: Some(label), ..Identity::default() };
+        store.acquire(&Request::new(name.clone(), ttl(ttl_ms)).with_identity(identity)).await
+    };
+    let leases = join_all(names.iter().enumerate().map(ask)).await;
+    let mut leases: Vec<_> = leases.into_iter().filter_map(granted).collect();
+    for _ in 0..2 {
+        for (number, name) in names.iter().enumerate() {
+            let holder = Inspect::holder(&store, name).await?.ok_or("free")?;
+            let (ttl_ms, label) = terms(number);
+            assert_eq!(holder.owner, leases[number].owner().short());
+            assert_eq!(holder.identity.label, Some(label));
+            let left = u64::try_from(holder.ends_in.ok_or("no end")?.as_millis())?;
+            assert!((ttl_ms / 2..=ttl_ms + 10).contains(&left), "{number}: {left} ms");
+        }
+        join_all(leases.iter_mut().map(Lease::renew)).await.into_iter().collect::<Result<()>>()?;
+    }
+    Ok(())
+}
+
+/// The lock's key is gone as after an expiry, and the waiter has not noticed that yet.
+// Proves: arrival-order
+pub(crate) async fn a_batch_leaves_a_free_lock_to_its_waiter(site: Site) -> Outcome {
+    let (store, mut names) = (warm(&site, "").await?, names());
+    names.insert(NAMES / 2, NAME.parse()?);
+    site.hold_silently(60_000).await?;
+    let waiter = Waiter::start(&site.locks().await?, ttl(30_000));
+    site.until_waiting(1).await?;
+    site.free_by_hand().await?;
+    let answers = join_all(names.iter().map(|name| ask(&store, name))).await;
+    for (name, answer) in names.iter().zip(answers) {
+        assert_eq!(granted(answer).is_none(), name.as_str() == NAME, "{name}");
+    }
+    waiter.entered().await.map(drop)
+}
+
+/// Every second release names the end of its lease, so both kinds are on one list.
+// Proves: owner-only
+pub(crate) async fn a_batch_of_releases_serves_waiters_and_spares_other_owners(
+    site: Site,
+) -> Outcome {
+    let (store, mut names) = (warm(&site, "").await?, names());
+    names.insert(100, NAME.parse()?);
+    let leases = join_all(names.iter().map(|name| ask(&store, name))).await;
+    let mut leases: Vec<_> = leases.into_iter().filter_map(granted).collect();
+    let waiter = Waiter::start(&site.locks().await?, ttl(30_000));
+    site.until_waiting(1).await?;
+    let taken = [50, 51];
+    for number in taken {
+        site.ask(&["SET", &format!("cerrojo:{{job/{number}}}"), "another", "PX", "60000"])?;
+    }
+    let release = async |(number, lease): (usize, &mut RedisLease)| match number % 2 {
+        0 => lease.release_private().await,
+        _ => lease.release().await,
+    };
+    let answers = join_all(leases.iter_mut().enumerate().map(release)).await;
+    assert!(site.owner().await?.is_some_and(|owner| owner != leases[100].owner().to_hex()));
+    for (number, answer) in answers.iter().enumerate() {
+        let kind = answer.as_ref().err().map(cerrojo::Error::kind);
+        assert_eq!(kind, taken.contains(&number).then_some(ErrorKind::Lost), "{number}");
+    }
+    waiter.entered().await?.0.release().await?;
+    assert_eq!(site.number(&["DBSIZE"])?, 2);
     Ok(())
 }

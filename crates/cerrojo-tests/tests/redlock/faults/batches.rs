@@ -17,6 +17,7 @@ const NAMES: usize = 200;
 pub(crate) fn tests() -> Vec<Trial> {
     vec![
         test("locks_of_the_same_moment_are_taken_renewed_and_given_back_together", all),
+        test("releases_by_guards_take_the_versions_of_their_renewals_along", private),
         test("a_release_with_others_leaves_what_was_renewed_since", renewed_since),
         test("a_release_with_others_frees_a_slow_node_where_somebody_waits", slow_node),
     ]
@@ -56,6 +57,18 @@ async fn all() -> Outcome {
         answer?;
     }
     for answer in join_all(leases.iter_mut().map(Lease::release)).await {
+        answer?;
+    }
+    has_keys(&fleet, 0).await
+}
+
+async fn private() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (_store, _, mut leases) = held(&fleet).await?;
+    for lease in leases.iter_mut().take(NAMES / 10) {
+        lease.renew().await?;
+    }
+    for answer in join_all(leases.iter_mut().map(Lease::release_private)).await {
         answer?;
     }
     has_keys(&fleet, 0).await

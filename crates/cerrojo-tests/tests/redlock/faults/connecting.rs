@@ -28,6 +28,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("what_is_not_redis_is_refused", not_redis),
         // Proves: safe-setup
         test("a_wrong_password_is_refused_and_not_shown", wrong_password),
+        test("a_node_that_refuses_the_login_or_the_database_gets_no_mark", no_mark),
         // Proves: safe-setup
         test("a_node_that_may_not_say_who_it_is_is_refused", anonymous),
         // Proves: safe-setup
@@ -115,6 +116,16 @@ async fn wrong_password() -> Outcome {
     check_error(&error, &[ErrorKind::Invalid], &[&servers[1].address(), "password is wrong"])?;
     assert!(!format!("{error} {error:?}").contains(SECRET), "a password is shown");
     refused_beside_another(&servers[1].address(), &["password is wrong"]).await
+}
+
+/// Such a server still runs the commands behind the refused one, as the default user or in database 0.
+async fn no_mark() -> Outcome {
+    let server = RedisServer::start()?;
+    let address = server.address();
+    refused(&[format!("nobody:wrong@{address}")], &["password is wrong"]).await?;
+    refused(&[format!("{address}/99")], &["DB index"]).await?;
+    assert_eq!(server.command(&["DBSIZE"])?, "0");
+    Ok(())
 }
 
 async fn anonymous() -> Outcome {

@@ -236,7 +236,7 @@ impl Backend for Redis {
         owner: OwnerId,
         version: u64,
     ) -> Result<Option<u64>> {
-        let answer = self.inner.release_once(&self.inner.keys(name)?, owner, version).await;
+        let answer = self.inner.release_once(&self.inner.keys(name)?, owner, Some(version)).await;
         match answer.at(&self.inner.endpoint)? {
             answer::Released::Ends(ends) => Ok(Some(ends)),
             answer => lost_unless(answer == answer::Released::Done, name).map(|()| None),
@@ -292,17 +292,26 @@ impl Lease for RedisLease {
     async fn is_unchanged(&mut self) -> Result<bool> {
         let keys = self.store.keys(&self.terms.name)?;
         // No lease ends at 0, so this only reads the real end.
-        let answer = self.store.release_once(&keys, self.terms.owner, 0).await;
+        let answer = self.store.release_once(&keys, self.terms.owner, Some(0)).await;
         Ok(match answer.at(&self.store.endpoint)? {
             Released::Ends(ends) => ends.abs_diff(self.stamp.ends) < SAME_END_MS,
             Released::Done | Released::NotHeld => false,
         })
     }
 
+    async fn release_private(&mut self) -> Result<()> {
+        self.release_once(None).await
+    }
+
     async fn abandon(&mut self) -> Result<()> {
+        self.release_once(Some(self.stamp.ends)).await
+    }
+}
+
+impl RedisLease {
+    async fn release_once(&self, ends: Option<u64>) -> Result<()> {
         let Terms { ref name, owner, .. } = self.terms;
-        let keys = self.store.keys(name)?;
-        let answer = self.store.release_once(&keys, owner, self.stamp.ends).await;
+        let answer = self.store.release_once(&self.store.keys(name)?, owner, ends).await;
         lost_unless(answer.at(&self.store.endpoint)? == Released::Done, name)
     }
 }

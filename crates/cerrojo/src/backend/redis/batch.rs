@@ -1,7 +1,10 @@
 //! Batches concurrent calls: one script for many names.
 //!
-//! A single call is sent at once. While several are in flight, new calls go on a list, which is sent once the ready
+//! A single call is sent at once. While several are in flight, new calls go on lists, which are sent once the ready
 //! tasks have run. The sending task belongs to the connection, so a cancelled caller does not affect the others.
+//!
+//! Each argument costs the server time. So the calls of one script have the same operation and the same *terms*, such as the TTL,
+//! which are sent once. The scripts that are due leave in one write.
 
 use std::{
     future::poll_fn,
@@ -12,7 +15,6 @@ use std::{
     },
     task::Poll,
     time::Duration,
-    vec,
 };
 
 use redis::{Arg, Cmd, ErrorKind, RedisResult, ServerErrorKind, ToRedisArgs, Value};
@@ -20,9 +22,10 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
     error::was_refused,
-    script::Script,
-    server::Server,
-    timing::{PROVISIONAL, millis},
+    format::Keys,
+    script::{Script, TAKE_MANY},
+    timing::{PROVISIONAL, late_at, millis},
+    wire::{self, Flight, Wire},
 };
 use crate::{
     clock,
@@ -32,7 +35,7 @@ use crate::{
     },
 };
 
-/// How many names one script serves at most. The server does nothing else meanwhile, for about 3 µs each.
+/// How many names one script serves at most. The server does nothing else meanwhile, for a few µs each.
 const NAMES_MAX: usize = 128;
 /// Up to so many concurrent calls are not batched: it would be no faster. A single task has as many in flight on the
 /// slowest Redlock node.
@@ -42,60 +45,112 @@ const EARLY_MIN: usize = 8;
 /// How long a batch of renewals waits at most for the previous one, so that other calls get in between.
 const PACE: Duration = Duration::from_millis(1);
 
-/// The operation on one name, in the script's order.
+/// The operation on one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Operation {
+enum Operation {
     Acquire,
     Release,
     Renew,
 }
 
-/// One name's part of a batch. `lua/batch.lua` explains the arguments.
-#[derive(Debug)]
+/// One name's part of a batch.
 pub(crate) struct BatchCall {
     operation: Operation,
-    /// LOCK QUEUE OWNER MARK MORE.
+    /// On one connection, each operation has one script.
+    script: &'static Script,
+    /// The terms, the keys, and the arguments for this name alone.
     words: Cmd,
-    /// By the server's clock. Only an acquisition needs one.
-    pub(super) deadline_ms: u64,
+    terms: usize,
+    keys: usize,
+    /// By the server's clock. Only an acquisition has one.
+    deadline_ms: Option<u64>,
 }
 
 /// The calls that are under way on one connection, and those that are to be sent.
-#[derive(Debug)]
 pub(super) struct Batcher {
+    wire: Arc<Wire>,
     /// The runtime of the connection.
     runtime: Handle,
-    limit: Duration,
     /// Whether the server is a node of a cluster that has all slots: no script may name keys of two.
     has_slots: AtomicBool,
     in_flight: AtomicUsize,
     unread: Unread,
-    queued: Mutex<Vec<Queued>>,
+    lists: Mutex<Lists>,
 }
 
-#[derive(Debug)]
+/// The calls that are to be sent.
+#[derive(Default)]
+struct Lists {
+    acquires: Vec<Queued>,
+    releases: Vec<Queued>,
+    renewals: Vec<Queued>,
+    /// Whether a [`ToSend`] will take them.
+    is_due: bool,
+}
+
 struct Queued {
     batch_call: BatchCall,
     reply: oneshot::Sender<(RedisResult<u64>, Receipt)>,
 }
 
+/// The calls of one script.
+struct Batch {
+    batcher: Arc<Batcher>,
+    calls: Vec<Queued>,
+    /// False after the server has not known the script's hash.
+    is_by_hash: bool,
+    /// Dropped with the answer.
+    _pending: Option<Arc<oneshot::Sender<()>>>,
+}
+
 /// Counts a call as in flight until it is dropped.
-#[derive(Debug)]
 pub(crate) struct InFlight(Arc<Batcher>);
 
-/// The duty to send the list. If it is dropped, as when the runtime ends, all calls on the list fail.
+/// The duty to send the lists. If it is dropped, as when the runtime ends, all calls on them fail.
 struct ToSend(Option<Arc<Batcher>>);
 
 impl BatchCall {
-    pub(crate) fn new(operation: Operation, [lock, queue]: [&str; 2], head: &[u8]) -> Self {
-        let mut words = Cmd::with_capacity(5, lock.len() + queue.len() + head.len() + 128);
-        words.arg(lock).arg(queue).arg(head);
-        Self { operation, words, deadline_ms: u64::MAX }
+    /// Takes a free lock. `lua/take_many.lua` explains the arguments.
+    pub(crate) fn take(keys: &[&str], terms: (u64, impl ToRedisArgs), owner: &[u8]) -> Self {
+        Self::new(Operation::Acquire, &TAKE_MANY, keys, terms, owner)
     }
 
-    pub(crate) fn with(mut self, mark: impl ToRedisArgs, more: impl ToRedisArgs) -> Self {
-        self.words.arg(mark).arg(more);
-        self
+    /// `lua/release_steps.lua` explains the arguments.
+    pub(crate) fn release(
+        script: &'static Script,
+        keys: &Keys,
+        flags: &str,
+        own: impl ToRedisArgs,
+    ) -> Self {
+        Self::new(Operation::Release, script, &keys.first_two(), (millis(PROVISIONAL), flags), own)
+    }
+
+    /// `lua/renew_steps.lua` explains the arguments.
+    pub(crate) fn renew(
+        script: &'static Script,
+        keys: &[&str],
+        ttl_ms: u64,
+        own: impl ToRedisArgs,
+    ) -> Self {
+        Self::new(Operation::Renew, script, keys, ttl_ms, own)
+    }
+
+    fn new(
+        operation: Operation,
+        script: &'static Script,
+        keys: &[&str],
+        terms: impl ToRedisArgs,
+        own: impl ToRedisArgs,
+    ) -> Self {
+        let key_bytes: usize = keys.iter().map(|key| key.len()).sum();
+        let mut words = Cmd::with_capacity(7, key_bytes + 128);
+        let terms = words.arg(terms).args_iter().len();
+        words.arg(keys).arg(own);
+        Self { operation, script, words, terms, keys: keys.len(), deadline_ms: None }
+    }
+
+    pub(super) fn set_deadline(&mut self, deadline_ms: impl FnOnce() -> u64) {
+        self.deadline_ms = (self.operation == Operation::Acquire).then(deadline_ms);
     }
 
     fn words(&self) -> impl Iterator<Item = &[u8]> {
@@ -104,20 +159,24 @@ impl BatchCall {
             _ => None,
         })
     }
+
+    /// Equal for calls that can share a script.
+    fn compare(&self, other: &Self) -> std::cmp::Ordering {
+        let shape = |call: &Self| (call.operation, call.words.args_iter().len());
+        let terms = || self.words().take(self.terms).cmp(other.words().take(other.terms));
+        shape(self).cmp(&shape(other)).then_with(terms)
+    }
 }
 
 impl Batcher {
-    pub(super) fn new(limit: Duration) -> Arc<Self> {
-        let (in_flight, queued) = (AtomicUsize::new(0), Mutex::default());
-        let (runtime, has_slots) = (Handle::current(), AtomicBool::new(false));
-        // The callers have shorter limits of their own.
+    pub(super) fn new(wire: Arc<Wire>) -> Arc<Self> {
         Arc::new(Self {
-            runtime,
-            limit: limit * 2,
-            has_slots,
-            in_flight,
+            wire,
+            runtime: Handle::current(),
+            has_slots: AtomicBool::default(),
+            in_flight: AtomicUsize::default(),
             unread: Unread::default(),
-            queued,
+            lists: Mutex::default(),
         })
     }
 
@@ -129,32 +188,55 @@ impl Batcher {
     /// The script's answer for this call. With 0 the caller must ask alone.
     pub(super) fn ask(
         self: &Arc<Self>,
-        server: &Server,
-        script: &'static Script,
         batch_call: BatchCall,
     ) -> impl Future<Output = RedisResult<u64>> + use<> {
         let (reply, answer) = oneshot::channel();
-        self.add(server, script, Queued { batch_call, reply });
-        let ended = |_| std::io::Error::from(std::io::ErrorKind::BrokenPipe);
-        async move { answer.await.map_err(ended)?.0 }
+        self.add(Queued { batch_call, reply });
+        async move { answer.await.map_err(|_| wire::closed())?.0 }
     }
 
-    /// Queues a call. Half of the calls in flight are sent early, so that the server works on one batch while the client prepares
-    /// the other. Renewals do not start an early batch.
-    fn add(self: &Arc<Self>, server: &Server, script: &'static Script, call: Queued) {
+    /// Queues a call. A list with half of the calls in flight is sent early, so that the server works on one batch while the client
+    /// prepares the other. Renewals are not sent early.
+    fn add(self: &Arc<Self>, call: Queued) {
         let half = (self.in_flight.load(Ordering::Relaxed) / 2).clamp(EARLY_MIN, NAMES_MAX);
-        let is_urgent = call.batch_call.operation != Operation::Renew;
-        let mut queued = self.queued.lock();
-        queued.push(call);
-        if queued.len() == 1 {
-            drop(queued);
-            self.runtime.spawn(ToSend(Some(Arc::clone(self))).send(server.clone(), script));
-        } else if is_urgent && (half..=NAMES_MAX).contains(&queued.len()) {
-            let mut early = mem::replace(&mut *queued, Vec::with_capacity(half));
-            drop(queued);
-            early.sort_by_key(|it| it.batch_call.operation);
-            self.runtime.spawn(send(Arc::clone(self), server.clone(), script, early));
+        let mut lists = self.lists.lock();
+        let was_due = mem::replace(&mut lists.is_due, true);
+        let (list, is_urgent) = match call.batch_call.operation {
+            Operation::Acquire => (&mut lists.acquires, true),
+            Operation::Release => (&mut lists.releases, true),
+            Operation::Renew => (&mut lists.renewals, false),
+        };
+        list.push(call);
+        let early = if is_urgent && list.len() >= half { mem::take(list) } else { Vec::new() };
+        drop(lists);
+        self.send(early, None);
+        if !was_due {
+            self.runtime.spawn(ToSend(Some(Arc::clone(self))).send());
         }
+    }
+
+    /// Sends the calls in one write. `pending` is dropped when all have their answers.
+    fn send(self: &Arc<Self>, mut calls: Vec<Queued>, pending: Option<oneshot::Sender<()>>) {
+        if calls.is_empty() {
+            return;
+        }
+        calls.sort_by(Queued::compare);
+        let pending = pending.map(Arc::new);
+        self.wire.send(|flight| {
+            while let Some(first) = calls.first() {
+                let count = calls.partition_point(|it| it.compare(first).is_eq());
+                let rest = calls.split_off(count);
+                let batcher = Arc::clone(self);
+                Batch { batcher, calls, is_by_hash: true, _pending: pending.clone() }.join(flight);
+                calls = rest;
+            }
+        });
+    }
+}
+
+impl Queued {
+    fn compare(&self, other: &Self) -> std::cmp::Ordering {
+        self.batch_call.compare(&other.batch_call)
     }
 }
 
@@ -172,26 +254,23 @@ impl Drop for InFlight {
 }
 
 impl ToSend {
-    async fn send(mut self, server: Server, script: &'static Script) {
+    async fn send(mut self) {
         yield_to_ready_tasks().await;
         if let Some(batcher) = &self.0 {
             batcher.unread.wait().await;
         }
         let Some(batcher) = self.0.take() else { return };
-        let mut queued = mem::take(&mut *batcher.queued.lock());
-        queued.sort_by_key(|it| it.batch_call.operation);
-        while queued.len() > NAMES_MAX {
-            let rest = queued.split_off(NAMES_MAX);
-            let is_paced =
-                queued.first().is_some_and(|it| it.batch_call.operation == Operation::Renew);
-            let sent =
-                batcher.runtime.spawn(send(Arc::clone(&batcher), server.clone(), script, queued));
-            if is_paced {
-                drop(clock::within(PACE, sent).await);
-            }
-            queued = rest;
+        let Lists { mut acquires, releases, mut renewals, .. } =
+            mem::take(&mut *batcher.lists.lock());
+        acquires.extend(releases);
+        batcher.send(acquires, None);
+        while renewals.len() > NAMES_MAX {
+            let (rest, (pending, answered)) = (renewals.split_off(NAMES_MAX), oneshot::channel());
+            batcher.send(renewals, Some(pending));
+            drop(clock::within(PACE, answered).await);
+            renewals = rest;
         }
-        send(batcher, server, script, queued).await;
+        batcher.send(renewals, None);
     }
 }
 
@@ -211,68 +290,76 @@ async fn yield_to_ready_tasks() {
 impl Drop for ToSend {
     fn drop(&mut self) {
         if let Some(batcher) = &self.0 {
-            batcher.queued.lock().clear();
+            *batcher.lists.lock() = Lists::default();
         }
     }
 }
 
-/// Sends one script for the calls that are still wanted.
-async fn send(
-    batcher: Arc<Batcher>,
-    server: Server,
-    script: &'static Script,
-    mut queued: Vec<Queued>,
-) {
-    let asked = clock::within(batcher.limit, ask(&server, script, &mut queued)).await;
-    let Ok(Some(mut answers)) = asked else { return };
-    if let Err(error) = &answers
-        && error.code() == Some("CROSSSLOT")
-    {
-        batcher.has_slots.store(true, Ordering::Relaxed);
-    }
-    let receipt = batcher.unread.receipt(queued.len());
-    for Queued { batch_call, reply } in queued {
-        let answer = match &mut answers {
-            Ok(answers) => number(answers.next().as_ref()),
-            // Each call retries alone, to find the one at fault. But a release that may have been done would find
-            // nothing then.
-            Err(error) if batch_call.operation != Operation::Release && error.code().is_some() => {
-                Ok(0)
-            }
-            Err(error) if was_refused(error) => Ok(0),
-            Err(error) => Err(error.clone()),
-        };
-        // The caller may have gone.
-        drop(reply.send((answer, receipt.clone())));
-    }
-}
-
-/// One answer for each call. `None`: all callers have gone. A server that does not know the script gets its text.
-async fn ask(
-    server: &Server,
-    script: &Script,
-    queued: &mut Vec<Queued>,
-) -> Option<RedisResult<vec::IntoIter<Value>>> {
-    let mut by_hash = true;
-    loop {
-        queued.retain(|it| !it.reply.is_closed());
-        if queued.is_empty() {
-            return None;
+impl Batch {
+    /// Adds one script for the calls that are still wanted. A caller that leaves later can send its next command only behind it.
+    fn join(mut self, flight: &mut Flight<'_>) {
+        self.calls.retain(|it| !it.reply.is_closed());
+        let Some(Queued { batch_call: first, .. }) = self.calls.first() else { return };
+        let mut command = self.command(first);
+        if !self.is_by_hash {
+            command = first.script.with_text(&command);
         }
-        let call = call(script, queued);
-        let answer = match by_hash {
-            true => server.ask(&call).await,
-            false => server.ask(&script.with_text(&call)).await,
-        };
-        return Some(match answer {
-            Ok(Value::Array(answers)) if answers.len() == queued.len() => Ok(answers.into_iter()),
-            Ok(_) => Err((ErrorKind::UnexpectedReturnType, "wrong number of results").into()),
-            Err(error) if by_hash && error.kind() == ServerErrorKind::NoScript.into() => {
-                by_hash = false;
-                continue;
-            }
-            Err(error) => Err(error),
+        flight.add(&command, |answer| self.receive(&answer));
+    }
+
+    /// The keys are sorted by their kind: all locks, then all queues. The arguments are the terms, each name's own, and the earliest
+    /// deadline.
+    fn command(&self, first: &BatchCall) -> Cmd {
+        let calls = || self.calls.iter().map(|it| &it.batch_call);
+        let (count, bytes): (_, usize) = (self.calls.len(), first.words().map(<[u8]>::len).sum());
+        let capacity = (count * first.words.args_iter().len() + 4, count * bytes + 80);
+        let mut command = first.script.call_for(count * first.keys, capacity);
+        let keys = (0..first.keys)
+            .flat_map(|kind| calls().filter_map(move |it| it.words().nth(it.terms + kind)));
+        let own = calls().flat_map(|it| it.words().skip(it.terms + it.keys));
+        keys.chain(first.words().take(first.terms)).chain(own).for_each(|word| {
+            command.arg(word);
         });
+        command.arg(calls().filter_map(|it| it.deadline_ms).min());
+        command
+    }
+
+    /// Gives each caller its answer. A server that does not know the script gets its text.
+    fn receive(mut self, answer: &RedisResult<Value>) {
+        match answer {
+            Err(error) if self.is_by_hash && error.kind() == ServerErrorKind::NoScript.into() => {
+                self.is_by_hash = false;
+                return Arc::clone(&self.batcher.wire).send(|flight| self.join(flight));
+            }
+            Err(error) if error.code() == Some("CROSSSLOT") => {
+                self.batcher.has_slots.store(true, Ordering::Relaxed);
+            }
+            _ => {}
+        }
+        let count = self.calls.len();
+        let receipt = self.batcher.unread.receipt(count);
+        for (at, Queued { batch_call, reply }) in self.calls.into_iter().enumerate() {
+            let own = part_of(answer, batch_call.operation, (at, count));
+            // The caller may have gone.
+            drop(reply.send((own, receipt.clone())));
+        }
+    }
+}
+
+/// The answer for the call at this place among so many. A script answers with one number for all, or with a list.
+fn part_of(
+    answer: &RedisResult<Value>,
+    operation: Operation,
+    (at, count): (usize, usize),
+) -> RedisResult<u64> {
+    match answer {
+        Ok(late) if operation == Operation::Acquire && late_at(late).is_some() => Ok(0),
+        Ok(Value::Array(each)) if each.len() == count => number(each.get(at)),
+        Ok(for_all) => number(Some(for_all)),
+        // Each call retries alone, to find the one at fault. But a release that may have been done would find nothing then.
+        Err(error) if operation != Operation::Release && error.code().is_some() => Ok(0),
+        Err(error) if was_refused(error) => Ok(0),
+        Err(error) => Err(error.clone()),
     }
 }
 
@@ -283,23 +370,17 @@ fn number(answer: Option<&Value>) -> RedisResult<u64> {
     }
 }
 
-/// The call for a batch, as `lua/batch_steps.lua` reads it.
-fn call(script: &Script, queued: &[Queued]) -> Cmd {
-    let bytes: usize = queued.iter().flat_map(|it| it.batch_call.words()).map(<[u8]>::len).sum();
-    let mut call = script.call_for(2 * queued.len(), (5 * queued.len() + 7, bytes + 80));
-    for at in 0..2 {
-        for word in queued.iter().filter_map(|it| it.batch_call.words().nth(at)) {
-            call.arg(word);
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_refusal_of_a_late_batch_is_not_taken_for_two_grants() {
+        let of_two = |answer: [i64; 2]| {
+            let answer = Ok(Value::Array(answer.map(Value::Int).into()));
+            [0, 1].map(|at| part_of(&answer, Operation::Acquire, (at, 2)).unwrap())
+        };
+        assert_eq!(of_two([3, 1_800_000_000_000]), [0, 0]);
+        assert_eq!(of_two([0, 1_800_000_000_000]), [0, 1_800_000_000_000]);
     }
-    for operation in [Operation::Acquire, Operation::Release] {
-        call.arg(queued.iter().filter(|it| it.batch_call.operation == operation).count());
-    }
-    call.arg(millis(PROVISIONAL));
-    for word in queued.iter().flat_map(|it| it.batch_call.words().skip(2)) {
-        call.arg(word);
-    }
-    let acquisitions = queued.iter().filter(|it| it.batch_call.operation == Operation::Acquire);
-    call.arg(acquisitions.map(|it| it.batch_call.deadline_ms).min().unwrap_or_default());
-    call
 }

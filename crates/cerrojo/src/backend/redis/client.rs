@@ -12,7 +12,7 @@ use redis::Cmd;
 
 use super::{
     answer::{self, Answer, Downgraded, Released, Renewed, Stamp},
-    batch::{BatchCall, Operation},
+    batch::BatchCall,
     config::{Config, Servers, endpoint},
     dial::{Dial, listener},
     error::{CallError, RedisError},
@@ -188,12 +188,11 @@ impl RedisClient {
         if let Some(request) = batched {
             let batch_call = || {
                 let format = &self.config.format;
-                let owner = format.owner(request.owner());
-                BatchCall::new(Operation::Acquire, keys.first_two(), &owner)
-                    .with(format.details(request.identity()), millis(request.ttl().get()))
+                let terms = (millis(request.ttl().get()), format.details(request.identity()));
+                BatchCall::take(&keys.first_two(), terms, &format.owner(request.owner()))
             };
             *deadline = exchange.deadline();
-            if let Some(since @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await? {
+            if let Some(since @ 1..) = exchange.ask_in_batch(batch_call).await? {
                 return Ok(Answer::Granted(Stamp { since, ends: 0 }));
             }
         }
@@ -276,9 +275,9 @@ impl RedisClient {
             if since > 0 && !self.config.format.is_foreign() {
                 head.extend(format!("{since} ").bytes());
             }
-            BatchCall::new(Operation::Renew, keys.first_two(), &head).with("", ttl_ms)
+            BatchCall::renew(&script::RENEW_MANY, &keys.lock(), ttl_ms, head)
         };
-        if let Some(ends @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await? {
+        if let Some(ends @ 1..) = exchange.ask_in_batch(batch_call).await? {
             return Ok(Renewed::Until(ends, Share::Exclusive));
         }
         let mut call = self.call_of(&script::RENEW, &keys.lock(), owner);
@@ -297,7 +296,7 @@ impl RedisClient {
     ) -> Result<()> {
         let keys = self.keys(name)?;
         for _ in 0..TRIES {
-            match self.release_once(&keys, owner, *ends).await.at(&self.endpoint)? {
+            match self.release_once(&keys, owner, Some(*ends)).await.at(&self.endpoint)? {
                 Released::Done => return Ok(()),
                 Released::NotHeld => return Err(not_held(name)),
                 Released::Ends(other) => *ends = other,
@@ -306,41 +305,44 @@ impl RedisClient {
         Err(RedisError::KeptChanging(TRIES).at(&self.endpoint))
     }
 
-    /// Releases the lease if it has this end.
+    /// Releases the lease if it has this end. `None`: whatever its end, which spares the server a look at its clock.
     pub(super) async fn release_once(
         &self,
         keys: &Keys,
         owner: OwnerId,
-        ends: u64,
+        ends: Option<u64>,
     ) -> Result<Released, RedisError> {
         let mut exchange = self.link.exchange(self.link.limit()).await?;
-        let batch_call = || {
-            let head = self.config.format.owner(owner);
-            BatchCall::new(Operation::Release, keys.first_two(), &head).with(ends, &self.flags)
-        };
+        let owner = self.config.format.owner(owner);
+        let batch_call =
+            || BatchCall::release(&script::RELEASE_MANY, keys, &self.flags, (&owner, ends));
         // Without a known end, the single script must report it first.
-        if ends > 0
-            && let Some(1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await?
+        if ends != Some(0)
+            && let Some(1..) = exchange.ask_in_batch(batch_call).await?
         {
             return Ok(Released::Done);
         }
-        let mut call = self.call_of(&script::RELEASE, &keys.all(), owner);
-        call.arg(ends);
-        answer::of_release(&exchange.run(&script::RELEASE, &call).await?)
+        let mut call = self.call(&script::RELEASE, &keys.all(), &owner);
+        answer::of_release(&exchange.run(&script::RELEASE, call.arg(ends)).await?)
     }
 
     /// Removes the owner's lease or queue entry unconditionally: no other process knows this owner. False: it did not
     /// hold the lock.
     pub(super) async fn take_back(&self, keys: &Keys, owner: OwnerId) -> Result<bool> {
-        self.release_at_once(keys, owner, "").await
+        self.release_at_once(keys, owner, None).await
     }
 
     /// Removes only the owner's queue entry, since no lease ends at 0.
     pub(super) async fn leave_queue(&self, keys: &Keys, owner: OwnerId) -> Result<bool> {
-        self.release_at_once(keys, owner, "0").await
+        self.release_at_once(keys, owner, Some(0)).await
     }
 
-    async fn release_at_once(&self, keys: &Keys, owner: OwnerId, ends: &str) -> Result<bool> {
+    async fn release_at_once(
+        &self,
+        keys: &Keys,
+        owner: OwnerId,
+        ends: Option<u64>,
+    ) -> Result<bool> {
         let mut call = self.call_of(&script::RELEASE, &keys.all(), owner);
         let answer = self.link.run_at_once(&script::RELEASE, call.arg(ends)).await;
         let released = answer.and_then(|answer| answer::of_release(&answer));

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use super::{
     error,
-    server::{Connector, Location, Server, without_timeouts},
+    server::{Connector, Location, Server},
 };
 use crate::{clock, net::url::Address, runtime::on_drop::OnDrop};
 
@@ -51,7 +51,7 @@ impl Nodes {
         let Address { host, port } = address.clone();
         let first = self.first_host.clone().filter(|_| ["", "?"].contains(&host.as_str()));
         let location = Location::Host(Address { host: first.unwrap_or(host), port });
-        self.connector.connect(&location, &self.settings, without_timeouts()).await
+        self.connector.connect(&location, &self.settings).await
     }
 }
 
@@ -96,7 +96,7 @@ impl Cluster {
         let next = asked.redirect_node().and_then(|(node, _)| address(node));
         let Some(next) = next else { return Err(asked) };
         match self.nodes.connect(&next).await {
-            Ok(mut node) => node.ask_importing(command).await,
+            Ok(node) => node.ask_importing(command).await,
             Err(_) => Err(asked),
         }
     }

@@ -23,9 +23,9 @@ use super::{
     cluster::{Cluster, Nodes, masters},
     config::{Config, Servers},
     error::{CallError, RedisError},
-    script::Script,
     sentinels::Sentinels,
-    server::{Connector, Location, Server, keepalive, without_timeouts},
+    server::{Connector, Greeting, Location, Server, keepalive},
+    wire::Listener,
 };
 use crate::{
     net::{
@@ -63,7 +63,7 @@ impl Connection {
         self.shared.ended.load(Ordering::Relaxed)
     }
 
-    pub(crate) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
+    pub(crate) async fn ask(&self, command: &Cmd) -> RedisResult<Value> {
         match &self.shared.to {
             Transport::Server(server, _) => server.ask(command).await,
             // Boxed, to keep the future small outside clusters.
@@ -84,18 +84,19 @@ impl Connection {
     /// Adds a call to the next batch. `None` in a cluster.
     pub(super) fn ask_in_batch(
         &self,
-        script: &'static Script,
         batch_call: BatchCall,
     ) -> Option<impl Future<Output = RedisResult<u64>> + use<>> {
         match &self.shared.to {
-            Transport::Server(server, batcher) => Some(batcher.ask(server, script, batch_call)),
+            Transport::Server(_, batcher) => Some(batcher.ask(batch_call)),
             Transport::Cluster(_) => None,
         }
     }
 
-    async fn subscribe(&mut self, channel: &str) -> RedisResult<()> {
+    async fn subscribe(&self, channel: &str) -> RedisResult<()> {
         match &self.shared.to {
-            Transport::Server(server, _) => server.clone().subscribe(channel).await,
+            Transport::Server(server, _) => {
+                server.ask(redis::cmd("SUBSCRIBE").arg(channel)).await.map(drop)
+            }
             Transport::Cluster(cluster) => cluster.clone().subscribe(channel).await,
         }
     }
@@ -144,22 +145,33 @@ impl Dial {
     }
 
     /// The caller sets the time limit.
-    pub(super) async fn dial(&self, listener: Option<&Listener>) -> Result<Connection, RedisError> {
+    pub(super) async fn dial(
+        &self,
+        listener: Option<&Listener>,
+    ) -> Result<(Connection, Greeting), RedisError> {
         let ended = Arc::new(AtomicBool::new(false));
-        let config = || without_timeouts().set_push_sender(push_handler(listener, &ended));
+        let handler = push_handler(listener, &ended);
+        let mut greeting: Greeting = Box::pin(async { Ok(()) });
         let to = match &self.topology {
             Topology::Server(location) => {
-                self.single(self.connector.connect(location, &self.settings, config()).await?)
+                let server;
+                (server, greeting) =
+                    self.connector.open(location, &self.settings, Some(handler)).await?;
+                Self::single(server)
             }
             Topology::Sentinels(sentinels) => {
-                let how = (config, self.limit);
-                self.single(sentinels.connect(&self.connector, &self.settings, how).await?)
+                let how = (&handler, self.limit);
+                Self::single(sentinels.connect(&self.connector, &self.settings, how).await?)
             }
             Topology::Cluster(client, _) => {
                 // The loss of one node does not end the connection.
                 let connect = |wait_max| {
+                    let handler = push_handler(listener, &Arc::default());
                     let config = ClusterConfig::new().set_connection_timeout(wait_max);
-                    let config = config.set_push_sender(push_handler(listener, &Arc::default()));
+                    let config = config.set_push_sender(move |info| {
+                        handler(info);
+                        Ok::<_, Infallible>(())
+                    });
                     client.get_async_connection_with_config(config)
                 };
                 // The driver waits for all seed nodes, then for all others. One stalled node must not use up the limit.
@@ -174,12 +186,12 @@ impl Dial {
                 }
             }
         };
-        Ok(Connection::new(to, ended))
+        Ok((Connection::new(to, ended), greeting))
     }
 
     pub(super) async fn subscribe(
         &self,
-        mut connection: Connection,
+        connection: &Connection,
         channel: &str,
     ) -> Result<(), RedisError> {
         match connection.subscribe(channel).await {
@@ -189,8 +201,9 @@ impl Dial {
     }
 
     /// A connection to one server, with its batches.
-    fn single(&self, server: Server) -> Transport {
-        Transport::Server(server, Batcher::new(self.limit))
+    fn single(server: Server) -> Transport {
+        let batcher = Batcher::new(Arc::clone(&server.wire));
+        Transport::Server(server, batcher)
     }
 
     fn nodes(&self) -> Nodes {
@@ -203,7 +216,7 @@ impl Dial {
 
     /// Connects to one node of a cluster.
     pub(super) async fn dial_node(&self, address: &Address) -> Result<Connection, RedisError> {
-        let to = self.single(self.nodes().connect(address).await?);
+        let to = Self::single(self.nodes().connect(address).await?);
         Ok(Connection::new(to, Arc::default()))
     }
 
@@ -220,9 +233,7 @@ impl Dial {
             let Ok(announced) = self.announced_by(node).await else { continue };
             for address in announced {
                 let location = Location::Host(address.clone());
-                if let Err(error) =
-                    self.connector.connect(&location, &self.settings, without_timeouts()).await
-                {
+                if let Err(error) = self.connector.connect(&location, &self.settings).await {
                     return error.elsewhere("the node that the cluster announces as", &address);
                 }
             }
@@ -233,7 +244,7 @@ impl Dial {
     /// The masters' addresses, by this node.
     async fn announced_by(&self, node: &Address) -> Result<Vec<Address>, RedisError> {
         let location = Location::Host(node.clone());
-        let server = self.connector.connect(&location, &self.settings, without_timeouts()).await?;
+        let server = self.connector.connect(&location, &self.settings).await?;
         let slots =
             server.ask(redis::cmd("CLUSTER").arg("SLOTS")).await.map_err(RedisError::Dial)?;
         Ok(masters(&slots, &node.host))
@@ -248,20 +259,16 @@ impl std::fmt::Debug for Dial {
 }
 
 /// Needed even without a listener, to detect that an idle connection has closed.
-fn push_handler(
-    listener: Option<&Listener>,
-    ended: &Arc<AtomicBool>,
-) -> impl Fn(PushInfo) -> Result<(), Infallible> + use<> {
+fn push_handler(listener: Option<&Listener>, ended: &Arc<AtomicBool>) -> Listener {
     let (listener, ended) = (listener.cloned(), Arc::clone(ended));
-    move |info| {
+    Arc::new(move |info| {
         if info.kind == PushKind::Disconnection {
             ended.store(true, Ordering::Relaxed);
         }
         if let Some(listener) = &listener {
             listener(info);
         }
-        Ok(())
-    }
+    })
 }
 
 fn settings(config: &Config) -> RedisConnectionInfo {
@@ -341,6 +348,3 @@ fn receive(waiters: &Waiters, info: &PushInfo) {
         _ => {}
     }
 }
-
-/// Handles the server's push messages. Must not block.
-pub(crate) type Listener = Arc<dyn Fn(PushInfo) + Send + Sync>;

@@ -6,11 +6,12 @@ use futures_util::future::join_all;
 use redis::{Cmd, RedisResult, ServerErrorKind, Value};
 
 use super::{
-    dial::{Connection, Dial, Listener},
+    dial::{Connection, Dial},
     error::{RedisError, refuses},
     info::Info,
     script::Script,
     timing::Deadlines,
+    wire::Listener,
 };
 use crate::clock;
 
@@ -40,72 +41,87 @@ pub(crate) trait Probe: Send + Sync {
 }
 
 impl Handshake {
-    /// The steps go side by side, so that a distant server is connected within the time limit.
+    /// One round trip, and a second one for the probe and the scripts. These change the server, so they wait for the greeting.
     pub(super) async fn connect(
         &self,
         dial: &Dial,
         deadlines: &Deadlines,
     ) -> Result<Connection, RedisError> {
         let (listener, channel) = self.subscription.as_ref().map(|(it, of)| (it, of)).unzip();
-        let mut connection = dial.dial(listener).await?;
-        let same = connection.clone();
+        let (connection, greeting) = dial.dial(listener).await?;
         let subscribe = async {
             let Some(channel) = channel else { return Ok(()) };
-            dial.subscribe(same.clone(), channel).await
+            dial.subscribe(&connection, channel).await
         };
-        let (subscribed, checked, may_script, loaded) = tokio::join!(
-            biased;
-            subscribe,
-            self.check(dial, &mut connection, deadlines),
-            self.check_scripting(dial, same.clone()),
-            self.load(&same),
-        );
-        subscribed.and(checked).and(may_script).and(loaded).map(|()| connection)
+        let first_steps = async {
+            Ok(tokio::join!(
+                biased;
+                subscribe,
+                self.check_server(dial, &connection, deadlines),
+                self.check_scripting(dial, &connection),
+            ))
+        };
+        let ((), (subscribed, info, may_script)) = tokio::try_join!(biased; greeting, first_steps)?;
+        let info = subscribed.and(info)?;
+        may_script?;
+        let (probed, loaded) =
+            tokio::join!(biased; self.probe(&connection, &info), self.load(&connection));
+        probed.and(loaded).map(|()| connection)
     }
 
-    async fn check_scripting(&self, dial: &Dial, mut on: Connection) -> Result<(), RedisError> {
+    async fn check_scripting(&self, dial: &Dial, on: &Connection) -> Result<(), RedisError> {
         if self.check_info.is_none() {
             return Ok(());
         }
         // Locks must not wait for a stalled node of a cluster.
-        let proved = clock::within(dial.limit / 4, run_script(&mut on)).await;
+        let proved = clock::within(dial.limit / 4, run_script(on)).await;
         proved.unwrap_or(Ok(())).map_err(RedisError::Dial)
     }
 
     async fn load(&self, connection: &Connection) -> Result<(), RedisError> {
-        let loaded = self.loads.iter().map(|script| {
-            let mut same = connection.clone();
-            async move { same.ask(&script.load()).await }
-        });
+        let loaded = self.loads.iter().map(async |script| connection.ask(&script.load()).await);
         join_all(loaded).await.into_iter().try_for_each(|loaded| permitted(loaded).map(drop))
     }
 
+    /// Repeats the checks on a connection that is in use.
     pub(super) async fn check(
         &self,
         dial: &Dial,
-        connection: &mut Connection,
+        connection: &Connection,
         deadlines: &Deadlines,
     ) -> Result<(), RedisError> {
-        let Handshake { check_info: Some(check_info), probe, .. } = self else {
-            return Ok(());
-        };
+        self.probe(connection, &self.check_server(dial, connection, deadlines).await?).await
+    }
+
+    /// The answer is empty for a cluster, and if there is no check.
+    async fn check_server(
+        &self,
+        dial: &Dial,
+        connection: &Connection,
+        deadlines: &Deadlines,
+    ) -> Result<Info, RedisError> {
+        let Some(check_info) = &self.check_info else { return Ok(Info::default()) };
         if dial.is_cluster() {
-            return Self::check_masters(dial, connection, check_info).await;
+            return Self::check_masters(dial, connection, check_info)
+                .await
+                .map(|()| Info::default());
         }
         let info = self.info(connection).await?;
         check_info(&info)?;
         info.time().into_iter().for_each(|time| deadlines.note(time));
-        let Some(probe) = probe else {
-            return Ok(());
-        };
-        let answer = permitted(connection.ask(&probe.question(&info)).await)?;
-        probe.receive(&info, answer.as_ref())
+        Ok(info)
+    }
+
+    async fn probe(&self, connection: &Connection, info: &Info) -> Result<(), RedisError> {
+        let Some(probe) = &self.probe else { return Ok(()) };
+        let answer = permitted(connection.ask(&probe.question(info)).await)?;
+        probe.receive(info, answer.as_ref())
     }
 
     /// Locks are not to wait for a master that hangs.
     async fn check_masters(
         dial: &Dial,
-        connection: &mut Connection,
+        connection: &Connection,
         check_info: &InfoCheck,
     ) -> Result<(), RedisError> {
         let (question, wait_max) = (redis::cmd("INFO"), dial.limit / 4);
@@ -118,16 +134,17 @@ impl Handshake {
     }
 
     /// Empty if the user may not ask.
-    async fn info(&self, connection: &mut Connection) -> Result<Info, RedisError> {
-        let report = permitted(connection.ask(&redis::cmd("INFO")).await)?;
-        let info = report.map(|report| Info::of(&report)).unwrap_or_default();
-        if !self.reads_settings {
-            return Ok(info);
-        }
-        let mut command = redis::cmd("CONFIG");
-        command.arg("GET").arg("*append*");
-        let settings = permitted(connection.ask(&command).await)?;
-        Ok(info.with_settings(settings.unwrap_or(Value::Nil)))
+    async fn info(&self, connection: &Connection) -> Result<Info, RedisError> {
+        let report = async { connection.ask(&redis::cmd("INFO")).await };
+        let settings = async {
+            if !self.reads_settings {
+                return Ok(Value::Nil);
+            }
+            connection.ask(redis::cmd("CONFIG").arg("GET").arg("*append*")).await
+        };
+        let (report, settings) = tokio::join!(report, settings);
+        let info = permitted(report)?.map(|report| Info::of(&report)).unwrap_or_default();
+        Ok(info.with_settings(permitted(settings)?.unwrap_or(Value::Nil)))
     }
 }
 
@@ -140,13 +157,12 @@ fn permitted(answer: redis::RedisResult<Value>) -> Result<Option<Value>, RedisEr
 }
 
 /// Checks that the user may run scripts, before it takes a lock that it could not release.
-async fn run_script(connection: &mut Connection) -> RedisResult<()> {
+async fn run_script(connection: &Connection) -> RedisResult<()> {
     let script = Script::new("return 1");
     let no_keys: [&str; 0] = [];
     let by_hash = script.call(&no_keys);
     let by_text = script.with_text(&by_hash);
-    let mut same = connection.clone();
-    match tokio::join!(connection.ask(&by_text), same.ask(&by_hash)) {
+    match tokio::join!(connection.ask(&by_text), connection.ask(&by_hash)) {
         (Err(error), _) => Err(error),
         (_, Err(error)) if error.kind() != ServerErrorKind::NoScript.into() => Err(error),
         _ => Ok(()),

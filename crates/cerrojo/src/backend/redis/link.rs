@@ -1,6 +1,6 @@
 //! The connection that all locks of a store share. It is replaced when it breaks, and every call has a time limit.
 //!
-//! The driver's connection manager is not used. It delays calls for seconds during an outage, keeps half-open connections, and does
+//! The connection manager of the crate `redis` is not used. It delays calls for seconds during an outage, keeps half-open connections, and does
 //! not report a disconnect to the waiters.
 
 use std::{
@@ -82,7 +82,7 @@ impl std::fmt::Debug for Link {
 }
 
 /// A server that does not know the script is sent its text.
-async fn run(connection: &mut Connection, script: &Script, call: &Cmd) -> RedisResult<Value> {
+async fn run(connection: &Connection, script: &Script, call: &Cmd) -> RedisResult<Value> {
     match connection.ask(call).await {
         Err(error) if error.kind() == ServerErrorKind::NoScript.into() => {
             Box::pin(run_text(connection, script, call)).await
@@ -95,7 +95,7 @@ async fn run(connection: &mut Connection, script: &Script, call: &Cmd) -> RedisR
 }
 
 /// Runs a script by its text, without trying its hash first.
-async fn run_text(connection: &mut Connection, script: &Script, call: &Cmd) -> RedisResult<Value> {
+async fn run_text(connection: &Connection, script: &Script, call: &Cmd) -> RedisResult<Value> {
     match connection.ask(&script.with_text(call)).await {
         // A slot of a cluster moves: its keys may be on two nodes.
         Err(error) if error.kind() == ServerErrorKind::TryAgain.into() => {
@@ -110,17 +110,16 @@ impl Exchange<'_> {
     /// `None`: too few calls are in flight for a batch.
     pub(crate) async fn ask_in_batch(
         &mut self,
-        script: &'static Script,
         batch_call: impl FnOnce() -> BatchCall,
     ) -> Result<Option<u64>, RedisError> {
         if !self.in_flight.as_ref().is_some_and(InFlight::is_worth_batching) {
             return Ok(None);
         }
         let mut batch_call = batch_call();
-        batch_call.deadline_ms = self.link.deadlines.at(self.limit.1);
-        let Some(answer) = self.on.0.ask_in_batch(script, batch_call) else { return Ok(None) };
-        let work = async move |_: &mut Connection| answer.await;
-        let answer = self.link.bounded_on(&mut self.on, self.limit, work).await?;
+        batch_call.set_deadline(|| self.link.deadlines.at(self.limit.1));
+        let Some(answer) = self.on.0.ask_in_batch(batch_call) else { return Ok(None) };
+        let work = async move |_: &Connection| answer.await;
+        let answer = self.link.bounded_on(&self.on, self.limit, work).await?;
         if answer == 0 {
             self.restart_limit();
         }
@@ -137,16 +136,16 @@ impl Exchange<'_> {
         self.limit.1 = Instant::now() + self.limit.0;
     }
 
-    pub(crate) async fn run(&mut self, script: &Script, call: &Cmd) -> Result<Value, RedisError> {
-        let work = async |connection: &mut Connection| run(connection, script, call).await;
+    pub(crate) async fn run(&self, script: &Script, call: &Cmd) -> Result<Value, RedisError> {
+        let work = async |connection: &Connection| run(connection, script, call).await;
         // Boxed, to keep the future small for batched calls.
-        Box::pin(self.link.bounded_on(&mut self.on, self.limit, work)).await
+        Box::pin(self.link.bounded_on(&self.on, self.limit, work)).await
     }
 
     /// Runs a script that acquires, with the end of the time limit as its deadline. If the server takes the request for late, it
     /// is sent again at once with a corrected deadline, 3 times in all.
     pub(crate) async fn run_in_time(
-        &mut self,
+        &self,
         script: &Script,
         call: impl Fn() -> Cmd,
     ) -> Result<Value, RedisError> {
@@ -245,11 +244,11 @@ impl Link {
     /// Sends a command on the given connection, without reconnecting.
     pub(crate) async fn ask_on(
         &self,
-        on: &mut Numbered,
+        on: &Numbered,
         limit: Duration,
         command: &Cmd,
     ) -> Result<Value, RedisError> {
-        let work = async |connection: &mut Connection| connection.ask(command).await;
+        let work = async |connection: &Connection| connection.ask(command).await;
         self.bounded_on(on, (limit, Instant::now() + limit), work).await
     }
 
@@ -263,18 +262,18 @@ impl Link {
     async fn bounded(
         self: &Arc<Self>,
         limit: Duration,
-        work: impl AsyncFnOnce(&mut Connection) -> RedisResult<Value>,
+        work: impl AsyncFnOnce(&Connection) -> RedisResult<Value>,
     ) -> Result<Value, RedisError> {
         let end = Instant::now() + limit;
-        let mut on = self.connection_within(limit).await?;
-        self.bounded_on(&mut on, (limit, end), work).await
+        let on = self.connection_within(limit).await?;
+        self.bounded_on(&on, (limit, end), work).await
     }
 
     async fn bounded_on<T>(
         &self,
-        (connection, generation): &mut Numbered,
+        (connection, generation): &Numbered,
         (limit, end): (Duration, Instant),
-        work: impl AsyncFnOnce(&mut Connection) -> RedisResult<T>,
+        work: impl AsyncFnOnce(&Connection) -> RedisResult<T>,
     ) -> Result<T, RedisError> {
         let answer = match clock::until(end, work(connection)).await {
             Ok(answer) => answer.map_err(RedisError::Call),
@@ -369,10 +368,10 @@ impl Link {
 
     /// Repeats the checks of the handshake, and drops the connection if the server now fails them.
     pub(crate) async fn recheck(&self) {
-        let Some((mut connection, generation)) = self.present() else {
+        let Some((connection, generation)) = self.present() else {
             return;
         };
-        let check = self.handshake.check(&self.dial, &mut connection, &self.deadlines);
+        let check = self.handshake.check(&self.dial, &connection, &self.deadlines);
         if let Ok(Err(error)) = clock::within(self.limit, check).await {
             tell!(debug, %error, "the server failed a repeated check; closing the connection");
             self.give_up(generation);
@@ -430,7 +429,7 @@ impl Link {
         let mut state = self.write();
         let is_dropped = state.generation == generation && state.connection.take().is_some();
         drop(state);
-        // The driver reports only the end of a connection that it has lost itself.
+        // A connection reports its end only if it has found that out itself.
         if let Some((listener, _)) = self.handshake.subscription.as_ref().filter(|_| is_dropped) {
             listener(PushInfo { kind: PushKind::Disconnection, data: Vec::new() });
         }

@@ -54,7 +54,7 @@ impl Replicas {
         let link = self.links.iter().cycle().nth(next).ok_or(RedisError::Busy(self.limit))?;
         let locked = clock::within(self.limit, link.lock()).await;
         let link = locked.map_err(|_| RedisError::Busy(self.limit))?;
-        let mut exchange = link.exchange(self.limit).await?;
+        let exchange = link.exchange(self.limit).await?;
         *deadline = exchange.deadline();
         let answer = exchange.run_in_time(script, call).await?;
         drop(exchange);

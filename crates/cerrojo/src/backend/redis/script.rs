@@ -37,14 +37,16 @@ script!(WAITERS, "value", "queue", "waiters");
 script!(HOLDER, "value", "queue", "shares", "holder");
 script!(READ_JOB, "value", "job", "read_job");
 script!(SWAP_JOB, "deadline", "value", "job", "swap_job");
-pub(super) static BATCH: LazyLock<Script> =
-    LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/batch.lua")));
+script!(TAKE_MANY, "deadline", "take_many");
+script!(RENEW_MANY, "value", "renew_steps", "renew_many");
+pub(super) static RELEASE_MANY: LazyLock<Script> =
+    LazyLock::new(|| release_many(&RELEASE, include_str!("lua/release_many.lua")));
 
-/// A batch script, which includes the release script as a function.
-pub(crate) fn batch_script(release: &Script, text: &str) -> Script {
-    let (value, many) = (include_str!("lua/value.lua"), include_str!("lua/batch_steps.lua"));
+/// A script for a batch of releases. It includes the script for one lock as a function.
+pub(crate) fn release_many(release: &Script, text: &str) -> Script {
+    let (value, steps) = (include_str!("lua/value.lua"), include_str!("lua/release_steps.lua"));
     let release = &release.text;
-    Script::new(&format!("local function release(KEYS, ARGV)\n{release}end\n{value}{many}{text}"))
+    Script::new(&format!("local function release(KEYS, ARGV)\n{release}end\n{value}{steps}{text}"))
 }
 
 /// Copies a call with the lock's key only, for the time when the queue's keys may be on another node.

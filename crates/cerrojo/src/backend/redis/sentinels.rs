@@ -1,14 +1,15 @@
 //! The master, as Sentinels know it.
 
-use std::{pin::Pin, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use redis::{AsyncConnectionConfig, FromRedisValue, RedisConnectionInfo, Value};
+use redis::{FromRedisValue, RedisConnectionInfo, Value};
 
 use super::{
     error::{CallError, RedisError},
     info::Info,
-    server::{Connector, Location, Server, without_timeouts},
+    server::{Connector, Location, Server},
+    wire::Listener,
 };
 use crate::{
     clock::{self, Instant},
@@ -51,7 +52,7 @@ impl Sentinels {
         &self,
         connector: &Connector,
         settings: &RedisConnectionInfo,
-        (config, limit): (impl Fn() -> AsyncConnectionConfig + Sync, Duration),
+        (listener, limit): (&Listener, Duration),
     ) -> Result<Server, RedisError> {
         let start = Instant::now();
         // End before the caller's limit, so that it gets the real error.
@@ -68,7 +69,7 @@ impl Sentinels {
                 Reply::Connected(master, server) => masters.push((master, server)),
                 Reply::Named(Some(master)) => {
                     if !named.contains(&master) {
-                        let tried = try_master(connector, master.clone(), settings, config());
+                        let tried = try_master(connector, master.clone(), settings, listener);
                         asked.push(Box::pin(tried));
                     }
                     named.push(master);
@@ -102,8 +103,8 @@ impl Sentinels {
         let failed = |error: RedisError| {
             Reply::Failed(Rank::Sentinel, error.elsewhere("the Sentinel", address))
         };
-        let (to, config) = (Location::Host(address.clone()), without_timeouts());
-        let sentinel = match connector.connect(&to, &self.login, config).await {
+        let sentinel = match connector.connect(&Location::Host(address.clone()), &self.login).await
+        {
             Ok(sentinel) => sentinel,
             Err(error) => return failed(error),
         };
@@ -140,15 +141,19 @@ async fn try_master(
     connector: &Connector,
     master: Address,
     settings: &RedisConnectionInfo,
-    config: AsyncConnectionConfig,
+    listener: &Listener,
 ) -> Reply {
     let failed = |error| Reply::Failed(Rank::Master, of_master(&master, error));
-    let server = match connector.connect(&Location::Host(master.clone()), settings, config).await {
-        Ok(server) => server,
+    let to = Location::Host(master.clone());
+    let (server, greeting) = match connector.open(&to, settings, Some(Arc::clone(listener))).await {
+        Ok(opened) => opened,
         Err(error) => return failed(error),
     };
-    let mut question = redis::cmd("INFO");
-    match server.ask(question.arg("replication")).await {
+    let role = server.ask(redis::cmd("INFO").arg("replication"));
+    if let Err(error) = greeting.await {
+        return failed(error);
+    }
+    match role.await {
         Ok(answer) if Info::of(&answer).is_replica() => failed(RedisError::Replica),
         Err(error) if error.code().is_none() => failed(RedisError::Dial(error)),
         // A user who may not ask finds out at the first write.

@@ -2,10 +2,9 @@
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
-use futures_util::future::select_ok;
+use futures_util::future::{BoxFuture, select_ok};
 use redis::{
-    AsyncConnectionConfig, Cmd, RedisConnectionInfo, RedisResult, Value,
-    aio::{ConnectionLike, MultiplexedConnection},
+    Cmd, ErrorKind, RedisConnectionInfo, RedisResult, Value,
     io::tcp::socket2::{SockRef, TcpKeepalive},
 };
 use rustls::pki_types::ServerName;
@@ -16,7 +15,10 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::error::{RedisError, was_closed_by_peer};
+use super::{
+    error::{RedisError, was_closed_by_peer},
+    wire::{Listener, Reader, Wire, Writer},
+};
 use crate::{
     clock,
     net::{
@@ -53,29 +55,23 @@ pub(super) struct Connector {
 /// A connection to one server, which ends with its last clone.
 #[derive(Clone)]
 pub(super) struct Server {
-    connection: MultiplexedConnection,
-    _driver: Arc<AbortOnDropHandle<()>>,
+    pub(super) wire: Arc<Wire>,
+    _task: Arc<AbortOnDropHandle<()>>,
 }
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+/// Whether the server has accepted the protocol, the login and the database of a new connection. If it has not, it still runs the
+/// commands behind them, as the default user or in database 0. So until then only harmless commands may be sent.
+pub(super) type Greeting = BoxFuture<'static, Result<(), RedisError>>;
 
 impl Server {
-    pub(super) async fn ask(&self, command: &Cmd) -> RedisResult<Value> {
-        self.connection.clone().req_packed_command(command).await?.extract_error()
+    pub(super) fn ask(&self, command: &Cmd) -> impl Future<Output = RedisResult<Value>> + use<> {
+        self.wire.ask(command)
     }
 
-    /// Sends the command after ASKING, to a node that imports its slot.
-    pub(super) async fn ask_importing(&mut self, command: &Cmd) -> RedisResult<Value> {
-        let mut both = redis::pipe();
-        both.cmd("ASKING").add_command(command.clone());
-        let mut answers = self.connection.req_packed_commands(&both, 1, 1).await?;
-        answers.pop().unwrap_or(Value::Nil).extract_error()
-    }
-
-    pub(super) async fn subscribe(&mut self, channel: &str) -> RedisResult<()> {
-        self.connection.subscribe(channel).await
+    /// Sends the command after ASKING, to a node that imports its slot. Nobody else may use this connection.
+    pub(super) async fn ask_importing(&self, command: &Cmd) -> RedisResult<Value> {
+        drop(self.ask(&redis::cmd("ASKING")));
+        self.ask(command).await
     }
 }
 
@@ -90,46 +86,76 @@ impl Connector {
         &self,
         to: &Location,
         settings: &RedisConnectionInfo,
-        config: AsyncConnectionConfig,
     ) -> Result<Server, RedisError> {
+        let (server, greeting) = self.open(to, settings, None).await?;
+        greeting.await.map(|()| server)
+    }
+
+    /// Connects without waiting for the server's first answer, so that other commands can share its round trip.
+    pub(super) async fn open(
+        &self,
+        to: &Location,
+        settings: &RedisConnectionInfo,
+        listener: Option<Listener>,
+    ) -> Result<(Server, Greeting), RedisError> {
         let stream = self.stream(to).await.map_err(|error| RedisError::Dial(error.into()))?;
-        match MultiplexedConnection::new_with_config(settings, stream, config).await {
-            Ok((connection, driver)) => {
-                let driver = Arc::new(AbortOnDropHandle::new(spawn_confined(driver)));
-                Ok(Server { connection, _driver: driver })
+        let (wire, task) = Wire::new(stream, listener);
+        let greeted = wire.ask(&hello(settings));
+        let selected =
+            (settings.db() != 0).then(|| wire.ask(redis::cmd("SELECT").arg(settings.db())));
+        let task = Arc::new(AbortOnDropHandle::new(spawn_confined(task)));
+        let (connector, to) = (self.clone(), to.clone());
+        let greeting = async move {
+            if let Err(error) = greeted.await {
+                return Err(RedisError::Dial(connector.why_not_greeted(&to, error).await));
             }
-            Err(error) if was_closed_by_peer(&error) => {
-                Err(RedisError::Dial(self.read_refusal(to).await.unwrap_or(error)))
+            let Some(selected) = selected else { return Ok(()) };
+            selected.await.map(drop).map_err(RedisError::Dial)
+        };
+        Ok((Server { wire, _task: task }, Box::pin(greeting)))
+    }
+
+    async fn why_not_greeted(&self, to: &Location, error: redis::RedisError) -> redis::RedisError {
+        if was_closed_by_peer(&error) {
+            return self.read_refusal(to).await.unwrap_or(error);
+        }
+        match error.detail() {
+            Some(why) if why.starts_with("unknown command") => {
+                (ErrorKind::RESP3NotSupported, "the server does not know HELLO").into()
             }
-            Err(error) => Err(RedisError::Dial(error)),
+            _ => error,
         }
     }
 
-    /// Reads why a server refuses connections, as with too many clients or in protected mode. The driver loses this
-    /// message. A TLS server sends none.
+    /// Reads why a server refuses connections, as with too many clients or in protected mode. A client that has already
+    /// written may lose this message. A TLS server sends none.
     async fn read_refusal(&self, to: &Location) -> Option<redis::RedisError> {
         if self.tls.is_some() {
             return None;
         }
         let mut text = String::new();
         let listening = async {
-            let stream = self.stream(to).await.ok()?;
-            stream.take(REFUSAL_BYTES_MAX).read_to_string(&mut text).await.ok()
+            let (reader, _writer) = self.stream(to).await.ok()?;
+            reader.take(REFUSAL_BYTES_MAX).read_to_string(&mut text).await.ok()
         };
         clock::within(REFUSAL_LIMIT, listening).await.ok()??;
         let (code, why) = text.strip_prefix('-')?.trim_end().split_once(' ')?;
         Some(redis::make_extension_error(code.to_owned(), Some(why.to_owned())))
     }
 
-    async fn stream(&self, to: &Location) -> io::Result<Box<dyn Stream>> {
+    async fn stream(&self, to: &Location) -> io::Result<(Reader, Writer)> {
         let Address { host, port } = match to {
-            Location::Socket(path) => return Ok(Box::new(connect_to_socket(path).await?)),
+            Location::Socket(path) => return Ok(split(connect_to_socket(path).await?)),
             Location::Host(address) => address,
         };
         let stream = self.tcp(host, *port).await?;
-        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let Some(tls) = &self.tls else {
+            // These halves share no lock.
+            let (reader, writer) = stream.into_split();
+            return Ok((Box::pin(reader), Box::pin(writer)));
+        };
         let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
-        Ok(Box::new(tls.connect(name, stream).await?))
+        Ok(split(tls.connect(name, stream).await?))
     }
 
     /// Connects to the quickest of the host's addresses. Keepalive finds a dead peer even while the connection is idle.
@@ -156,7 +182,17 @@ pub(super) fn keepalive(limit: Duration) -> TcpKeepalive {
     KEEPALIVE_RETRIES.into_iter().fold(keepalive, TcpKeepalive::with_retries)
 }
 
-/// Time limits for answers are the caller's.
-pub(super) fn without_timeouts() -> AsyncConnectionConfig {
-    AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None)
+fn split(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> (Reader, Writer) {
+    let (reader, writer) = tokio::io::split(stream);
+    (Box::pin(reader), Box::pin(writer))
+}
+
+/// Asks for RESP3, in which answers and notifications share a connection, and logs in.
+fn hello(settings: &RedisConnectionInfo) -> Cmd {
+    let mut hello = redis::cmd("HELLO");
+    hello.arg(3);
+    if let Some(password) = settings.password() {
+        hello.arg("AUTH").arg(settings.username().unwrap_or("default")).arg(password);
+    }
+    hello
 }

@@ -55,12 +55,20 @@ impl Deadlines {
     ///
     /// Such an answer has itself come in time, so our reading was too old, and the request can be sent again.
     pub(super) fn is_late(&self, answer: &Value) -> bool {
-        let (is_late, ms) = match (answer, answer.as_sequence()) {
-            (_, Some([Value::Int(3), Value::Int(ms)])) => (true, ms),
-            (Value::Int(ms @ 2..), _) => (false, ms),
+        let late_at = late_at(answer);
+        let ms = match (late_at, answer) {
+            (Some(ms), _) | (None, &Value::Int(ms @ 2..)) => ms,
             _ => return false,
         };
         self.note(Duration::from_millis(ms.unsigned_abs()));
-        is_late
+        late_at.is_some()
+    }
+}
+
+/// The server's time, if this is the refusal of `lua/deadline.lua`.
+pub(super) fn late_at(answer: &Value) -> Option<i64> {
+    match answer.as_sequence() {
+        Some([Value::Int(3), Value::Int(ms)]) => Some(*ms),
+        _ => None,
     }
 }

@@ -26,7 +26,7 @@ use crate::{
         format::{self, Keys},
         handshake::Handshake,
         link::Link,
-        script::{DETAILS, Script},
+        script::{DETAILS, Script, TAKE_MANY},
         timing::millis,
     },
     clock::Instant,
@@ -92,7 +92,7 @@ impl RedlockClient {
                 check_info: Some(quarantine.check_info(number)),
                 reads_settings: true,
                 probe: Some(quarantine.probe(number)),
-                loads: vec![&script::TAKE, &script::RELEASE, &script::BATCH],
+                loads: vec![&script::TAKE, &TAKE_MANY, &script::RELEASE, &script::RELEASE_MANY],
             };
             let link = Link::new(Dial::new(config)?, handshake, config.call_limit);
             Ok(Arc::new(Node::new(endpoint, link, number, &quarantine)))
@@ -420,6 +420,10 @@ impl Lease for RedlockLease {
 
     async fn release(&mut self) -> Result<()> {
         self.give_back(VersionMatch::Latest(self.version.clone())).await
+    }
+
+    async fn release_private(&mut self) -> Result<()> {
+        self.give_back(VersionMatch::Any).await
     }
 
     async fn is_unchanged(&mut self) -> Result<bool> {

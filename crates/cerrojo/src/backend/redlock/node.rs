@@ -15,7 +15,7 @@ use crate::{
     OwnerId, Share, WaiterInfo,
     backend::redis::{
         answer::{self, Answer, Denial, Downgraded, Released, Renewed},
-        batch::{BatchCall, Operation},
+        batch::BatchCall,
         error::{CallError, RedisError},
         format::{Keys, LockState, Pattern},
         inspect::{self, TRIES},
@@ -99,8 +99,7 @@ pub(super) enum Reason {
 
 impl VoteRequest {
     fn batch_call(&self) -> BatchCall {
-        let batch_call = BatchCall::new(Operation::Acquire, self.keys.first_two(), &self.owner);
-        batch_call.with(&self.details, self.ttl_ms)
+        BatchCall::take(&self.keys.lock(), (self.ttl_ms, &self.details), &self.owner)
     }
 
     /// `last` is as `lua/acquire.lua` says of its last argument.
@@ -115,7 +114,7 @@ impl VoteRequest {
 
 /// Takes the lock if it is free. `keys` are as `lua/take.lua` says.
 async fn take(
-    exchange: &mut Exchange<'_>,
+    exchange: &Exchange<'_>,
     keys: &[&str],
     ask: &VoteRequest,
 ) -> Result<bool, RedisError> {
@@ -129,8 +128,8 @@ async fn take(
 
 impl NodeRelease {
     fn batch_call(&self, version: &[u8]) -> BatchCall {
-        BatchCall::new(Operation::Release, self.keys.first_two(), &self.owner)
-            .with(version, &self.queue_id)
+        let words = (&self.owner, &self.queue_id, Some(version).filter(|it| !it.is_empty()));
+        BatchCall::release(&script::RELEASE_MANY, &self.keys, "f", words)
     }
 
     fn call(&self, version: &[u8]) -> Cmd {
@@ -142,8 +141,8 @@ impl NodeRelease {
 
 impl Renewal {
     fn batch_call(&self) -> BatchCall {
-        let batch_call = BatchCall::new(Operation::Renew, self.keys.first_two(), &self.owner);
-        batch_call.with(self.version.as_bytes(), self.ttl_ms)
+        let words = (&self.owner, self.version.as_bytes());
+        BatchCall::renew(&script::RENEW_MANY, &self.keys.first_two(), self.ttl_ms, words)
     }
 
     fn call(&self, script: &Script) -> Cmd {
@@ -210,7 +209,7 @@ impl Node {
         exchange: &mut Exchange<'_>,
         ask: &VoteRequest,
     ) -> Result<bool, RedisError> {
-        if let Some(since) = exchange.ask_in_batch(&script::BATCH, || ask.batch_call()).await? {
+        if let Some(since) = exchange.ask_in_batch(|| ask.batch_call()).await? {
             return Ok(since > 0);
         }
         match take(exchange, &ask.keys.lock(), ask).await {
@@ -242,9 +241,9 @@ impl Node {
         limit: Duration,
         ask: &VoteRequest,
     ) -> Result<bool, RedisError> {
-        let mut exchange = self.link.exchange(limit).await?;
+        let exchange = self.link.exchange(limit).await?;
         if ask.share.is_exclusive() {
-            return take(&mut exchange, &ask.keys.first_two(), ask).await;
+            return take(&exchange, &ask.keys.first_two(), ask).await;
         }
         let answer = exchange.run_in_time(&script::ACQUIRE, || ask.call("back")).await?;
         Ok(answer::is_grant(&answer))
@@ -260,9 +259,7 @@ impl Node {
         let mut exchange = self.link.exchange(limit).await?;
         let mut renewed = Renewed::IsShared;
         if renewal.share.is_exclusive() {
-            if let Some(1..) =
-                exchange.ask_in_batch(&script::BATCH, || renewal.batch_call()).await?
-            {
+            if let Some(1..) = exchange.ask_in_batch(|| renewal.batch_call()).await? {
                 return Ok(Some(Share::Exclusive));
             }
             exchange.restart_limit();
@@ -298,9 +295,7 @@ impl Node {
         let mut exchange = self.link.exchange(limit).await?;
         let batch_call = || node_release.batch_call(which.version());
         // The batch script always notifies the first waiter.
-        if node_release.then == "call"
-            && exchange.ask_in_batch(&script::BATCH, batch_call).await? == Some(1)
-        {
+        if node_release.then == "call" && exchange.ask_in_batch(batch_call).await? == Some(1) {
             return Ok(true);
         }
         release_by_itself(&mut exchange, node_release, which).await

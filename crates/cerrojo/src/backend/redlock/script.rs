@@ -6,7 +6,7 @@ use redis::Cmd;
 
 use crate::backend::redis::{
     format::Keys,
-    script::{Script, batch_script},
+    script::{Script, release_many},
     timing::{PROVISIONAL, millis},
 };
 
@@ -34,7 +34,7 @@ macro_rules! script {
     };
 }
 
-// Beside these the scripts of a single server serve: HOLDER, WAITERS and DETAILS.
+// Beside these the scripts of a single server serve: TAKE_MANY, HOLDER, WAITERS and DETAILS.
 script!(
     ACQUIRE,
     ["../redis/lua/deadline.lua", "../redis/lua/rights.lua", "lua/broken.lua"],
@@ -62,8 +62,16 @@ pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {
     ])
 });
 
-pub(super) static BATCH: LazyLock<Script> =
-    LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/batch.lua")));
+pub(super) static RELEASE_MANY: LazyLock<Script> =
+    LazyLock::new(|| release_many(&RELEASE, include_str!("lua/release_many.lua")));
+
+pub(super) static RENEW_MANY: LazyLock<Script> = LazyLock::new(|| {
+    Script::joined(&[
+        include_str!("../redis/lua/value.lua"),
+        include_str!("../redis/lua/renew_steps.lua"),
+        include_str!("lua/renew_many.lua"),
+    ])
+});
 
 pub(super) static MARK: LazyLock<Script> =
     LazyLock::new(|| Script::new(include_str!("lua/mark.lua")));

@@ -1,6 +1,6 @@
 -- Takes back what the owner holds or waits for.
 --
--- ARGV[4]: when the lease ends by what the owner has last seen; empty: whenever that is. Answers 1, or 0: it did not hold the
+-- ARGV[4]: when the lease ends by what the owner has last seen; none: whenever that is. Answers 1, or 0: it did not hold the
 -- lock. Or when the lease ends, if that is another time: it was renewed since, and stands.
 
 local at = now()

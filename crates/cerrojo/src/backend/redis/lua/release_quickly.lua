@@ -2,7 +2,7 @@
 if not KEYS[2] or redis.call('EXISTS', KEYS[2]) == 0 then
   local held, seen, later = redis.call('GET', KEYS[1]), ARGV[4], 0
   if held and string.sub(held, 1, #ARGV[1]) == ARGV[1] then
-    if seen ~= '' then
+    if seen then
       -- In this order, a pause between the two only makes the end look later, so a renewed lease stays.
       local left = redis.call('PTTL', KEYS[1])
       local time = redis.call('TIME')

@@ -49,9 +49,9 @@ local function ends()
   return left == -1 and NEVER or at + left
 end
 
--- Whether the lock, or a share with this end, still ends when the caller has seen it end. Empty: whenever that is.
+-- Whether the lock, or a share with this end, still ends when the caller has seen it end. None: whenever that is.
 local function ends_as(seen, share_ends)
-  return seen == '' or math.abs((share_ends or ends()) - seen) < RISE / 2
+  return not seen or math.abs((share_ends or ends()) - seen) < RISE / 2
 end
 
 -- Answers the new end.
