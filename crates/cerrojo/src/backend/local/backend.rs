@@ -15,9 +15,10 @@ use super::{
     folder::Folder,
     lease::{LocalLease, Sent},
     listener::{Waiter, Waiters},
-    process::Machine,
+    process::{Machine, Proof},
+    queue::QueuedJob,
     sockets::Sockets,
-    tables::{AcquireStep, Conflict, Ended, Granted, Tables, nanos},
+    tables::{AcquireStep, Conflict, Ended, Granted, Tables, nanos, write_proof},
     worker::Worker,
 };
 use crate::{
@@ -25,8 +26,8 @@ use crate::{
     WaiterInfo, clock,
     runtime::on_drop::OnDrop,
     spi::{
-        Acquired, Backend, Break, Inspect, JobChange, JobChanged, Refusal, Request, no_downgrade,
-        not_held, other_total,
+        Acquired, Backend, BoundTo, Break, Inspect, JobChange, JobChanged, Refusal, Request,
+        no_downgrade, not_held, other_total,
         terms::{Terms, lost_unless},
         waiters::keep_place,
     },
@@ -74,9 +75,12 @@ impl Local {
     async fn try_open(path: PathBuf, machine: Machine) -> Result<Self, LocalError> {
         let folder = Folder::prepare(path)?;
         let sockets = Arc::new(Sockets::open(&folder)?);
-        let waiters = Arc::new(Waiters::new(Arc::clone(&sockets), &machine));
+        let own_proof = Proof::of(&BoundTo::ThisProcess, &machine);
+        let waiters = Arc::new(Waiters::new(Arc::clone(&sockets), own_proof.as_ref()));
+        let unseen_proof = write_proof(&Proof::unseen(own_proof));
         let (worker, store_id) = Worker::start(folder.clone(), machine.clone(), sockets).await?;
-        Ok(Self { inner: Arc::new(LocalClient { folder, machine, store_id, worker, waiters }) })
+        let client = LocalClient { folder, machine, store_id, worker, waiters, unseen_proof };
+        Ok(Self { inner: Arc::new(client) })
     }
 
     /// The random id that the store got when it was made.
@@ -107,7 +111,7 @@ impl Local {
 
     async fn ask_once(&self, ask: &AcquireStep) -> Result<Result<Granted, Conflict>, LocalError> {
         let ask = ask.clone();
-        self.inner.worker.call(move |tables| tables.acquire(&ask)).await
+        self.inner.worker.ask(QueuedJob::Call, move |tables| tables.acquire(&ask)).await
     }
 
     fn lease(&self, terms: Terms, granted: Granted, sent: Sent) -> LocalLease {

@@ -7,6 +7,7 @@ use super::{
     folder::Folder,
     listener::Waiters,
     process::{Machine, Proof},
+    queue::QueuedJob,
     tables::{AcquireStep, Ended, Tables, nanos, write_identity, write_proof},
     worker::Worker,
 };
@@ -22,6 +23,8 @@ pub(super) struct LocalClient {
     pub(super) store_id: StoreId,
     pub(super) worker: Worker,
     pub(super) waiters: Arc<Waiters>,
+    /// The proof of a lease that is bound to nothing: see [`Proof::unseen`].
+    pub(super) unseen_proof: Arc<str>,
 }
 
 impl Drop for LocalClient {
@@ -49,12 +52,12 @@ impl LocalClient {
         self.worker.call_of_holder(step).await.map_err(|error| self.error(error))
     }
 
-    /// As [`LocalClient::call`], for a lease that is held: see [`Worker::renew`].
+    /// As [`LocalClient::call`], for a renewal. It takes its own savepoint if it needs one.
     pub(super) async fn renew<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut Tables) -> Result<T, LocalError> + Send + 'static,
     ) -> Result<T> {
-        self.worker.renew(step).await.map_err(|error| self.error(error))
+        self.worker.ask(QueuedJob::Renewal, step).await.map_err(|error| self.error(error))
     }
 
     /// Whether another process opened the store, and this one was forked from it.
@@ -74,15 +77,24 @@ impl LocalClient {
         mut seen: u64,
     ) -> Result<()> {
         loop {
-            let asked = name.clone();
-            let released =
-                self.call_of_holder(move |tables| tables.release(&asked, owner, Some(seen)));
-            match released.await? {
+            match self.release_unchanged(name, owner, seen).await? {
                 Ended::Done => return Ok(()),
                 Ended::Renewed(ends) => seen = ends,
                 Ended::Gone => return Err(not_held(name)),
             }
         }
+    }
+
+    /// Releases the lease if it has the end `seen`.
+    pub(super) async fn release_unchanged(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        seen: u64,
+    ) -> Result<Ended> {
+        let name = name.clone();
+        let step = move |tables: &mut Tables| tables.release_unchanged(&name, owner, seen);
+        self.worker.ask(QueuedJob::OfHolder, step).await.map_err(|error| self.error(error))
     }
 
     pub(super) fn store_id(&self) -> StoreId {
@@ -103,7 +115,7 @@ impl LocalClient {
             ttl_ns: nanos(request.ttl()),
             identity: write_identity(request.identity()),
             // Without a proof, a resume would bind the lease to the resuming process alone.
-            proof: self.proof(request.bound_to()).or_else(|| Some(write_proof(&Proof::unseen()))),
+            proof: self.proof(request.bound_to()).or_else(|| Some(Arc::clone(&self.unseen_proof))),
             queued: None,
         }
     }

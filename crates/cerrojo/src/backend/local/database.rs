@@ -148,7 +148,7 @@ impl Database {
     }
 
     /// SQLite cannot choose inside a transaction whether to sync its commit, so this syncs the log itself.
-    fn commit(&self) -> Outcome<()> {
+    fn commit(&mut self) -> Outcome<()> {
         self.tables.commit()?;
         match self.tables.needs_sync() {
             true => self.folder.sync_log().map_err(LocalError::NotSynced),

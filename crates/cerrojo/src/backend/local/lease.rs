@@ -10,7 +10,7 @@ use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, Result,
     clock::{self, Instant},
     spi::{
-        Lease, not_held,
+        Lease, Request, not_held,
         terms::{Terms, lost_unless, methods_from_terms, take_reserved},
     },
 };
@@ -106,6 +106,24 @@ impl Lease for LocalLease {
         take_reserved(&mut self.granted.token, &mut self.granted.reserved)
     }
 
+    /// If others wait, `next` joins the queue by its own acquire: a place needs a waiter that listens.
+    async fn swap(&mut self, next: &Request) -> Result<bool> {
+        self.check_process()?;
+        let (owner, seen) = (self.terms.owner, self.granted.ends);
+        let (ask, sent) = (self.store.ask(next), Sent::now());
+        match self.store.call_of_holder(move |tables| tables.swap(owner, seen, &ask)).await? {
+            (Ended::Done, Some(granted)) => {
+                self.terms = Terms::new(next.name(), next.owner(), next.ttl(), sent.at);
+                (self.granted, self.suspended_ns) = (granted, sent.suspended_ns);
+                Ok(true)
+            }
+            (Ended::Renewed(ends), _) => {
+                self.store.release(&self.terms.name, owner, ends).await.map(|()| false)
+            }
+            (ended, _) => lost_unless(ended == Ended::Done, &self.terms.name).map(|()| false),
+        }
+    }
+
     async fn is_unchanged(&mut self) -> Result<bool> {
         self.check_process()?;
         let (name, owner) = (self.terms.name.clone(), self.terms.owner);
@@ -116,10 +134,9 @@ impl Lease for LocalLease {
 
     async fn abandon(&mut self) -> Result<()> {
         self.check_process()?;
-        let (name, owner, seen) = (self.terms.name.clone(), self.terms.owner, self.granted.ends);
-        let released =
-            self.store.call_of_holder(move |tables| tables.release(&name, owner, Some(seen)));
-        lost_unless(released.await? == Ended::Done, &self.terms.name)
+        let (name, owner) = (&self.terms.name, self.terms.owner);
+        let released = self.store.release_unchanged(name, owner, self.granted.ends);
+        lost_unless(released.await? == Ended::Done, name)
     }
 
     async fn detach(&mut self) -> Result<()> {

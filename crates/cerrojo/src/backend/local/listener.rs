@@ -22,7 +22,6 @@ use super::{
 use crate::{
     Instant, OwnerId,
     runtime::mutex::Mutex,
-    spi::BoundTo,
     system::{Bell, Inbox, Liveness, Watch},
 };
 
@@ -65,10 +64,9 @@ pub(super) struct Waiter {
 }
 
 impl Waiters {
-    pub(super) fn new(sockets: Arc<Sockets>, machine: &Machine) -> Self {
+    pub(super) fn new(sockets: Arc<Sockets>, own_proof: Option<&Proof>) -> Self {
         let peer = PeerId::from_bytes(*OwnerId::random().as_bytes());
-        let proof = Proof::of(&BoundTo::ThisProcess, machine).as_ref().map(write_proof);
-        let this_peer = Peer { peer, proof };
+        let this_peer = Peer { peer, proof: own_proof.map(write_proof) };
         Self { this_peer, sockets, peer, state: Mutex::default() }
     }
 

@@ -59,10 +59,10 @@ impl Proof {
         (!empty).then_some(Self { pid_namespace: machine.pid_namespace, processes, groups })
     }
 
-    /// A proof that lists this process, but by which its end frees nothing.
-    pub(super) fn unseen() -> Self {
-        let own = Process::find(std::process::id()).unwrap_or(Process::UNKNOWN);
-        Self { pid_namespace: UNSEEN, processes: vec![own], groups: Vec::new() }
+    /// A proof that lists this process, but by which its end frees nothing. `own` is its usual proof, if it has one.
+    pub(super) fn unseen(own: Option<Self>) -> Self {
+        let processes = own.map_or_else(|| vec![Process::UNKNOWN], |own| own.processes);
+        Self { pid_namespace: UNSEEN, processes, groups: Vec::new() }
     }
 
     /// Adds a holder, and removes those that are gone.
@@ -172,13 +172,13 @@ mod tests {
         let both = own.clone().with(other.clone(), &machine);
         let detached = both.clone().without(&own, &machine).unwrap();
         assert!(own.clone().with(own.clone(), &machine).without(&own, &machine).is_some());
-        assert_eq!(Proof::unseen().without(&own, &machine), None);
+        assert_eq!(Proof::unseen(Some(own.clone())).without(&own, &machine), None);
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(!both.all_gone(&machine) && !detached.all_gone(&machine));
         assert_eq!(both.without(&own, &machine), None, "a dead holder ends no detached lease");
         assert!(
-            !Proof::unseen()
+            !Proof::unseen(Some(own.clone()))
                 .with(other, &machine)
                 .without(&own, &machine)
                 .unwrap()

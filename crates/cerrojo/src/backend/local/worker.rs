@@ -140,15 +140,8 @@ impl Worker {
         self.ask(QueuedJob::OfHolder, |tables| tables.step(step)).await
     }
 
-    /// Like [`Worker::call`], for a renewal. It needs no savepoint, because each of its changes is valid alone.
-    pub(super) async fn renew<T: Send + 'static>(
-        &self,
-        step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,
-    ) -> Outcome<T> {
-        self.ask(QueuedJob::Renewal, step).await
-    }
-
-    async fn ask<T: Send + 'static>(
+    /// Like [`Worker::call`], but without a savepoint: `step` uses [`Tables::step`] for changes that are not valid alone.
+    pub(super) async fn ask<T: Send + 'static>(
         &self,
         request: fn(Job) -> QueuedJob,
         step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use rusqlite::{CachedStatement, Connection, Params, Row};
 
-use super::record::{now, signed, unsigned};
+use super::{
+    record::{now, signed, unsigned},
+    tokens::Counter,
+};
 use crate::{
     StoreId,
     backend::local::{
@@ -25,6 +28,8 @@ pub(crate) struct Tables {
     pub(super) store_id: StoreId,
     /// The time of the batch.
     pub(super) now: u64,
+    /// The counter of tokens, once the batch has read it. The commit writes it back.
+    pub(super) counter: Option<Counter>,
     /// Whether the batch has come near the synced mark.
     pub(super) tokens_low: bool,
     /// The machine's total suspend time that the tables account for. `None`: not read yet.
@@ -49,7 +54,7 @@ pub(crate) struct Effects {
 impl Tables {
     /// Begins a batch of that many steps.
     pub(crate) fn begin(&mut self, steps: usize) -> Outcome<()> {
-        self.alone = steps == 1;
+        (self.alone, self.counter) = (steps == 1, None);
         self.run("BEGIN IMMEDIATE")?;
         self.read_clock().inspect_err(|_| self.roll_back())
     }
@@ -59,10 +64,12 @@ impl Tables {
         !self.db.is_autocommit()
     }
 
-    pub(crate) fn commit(&self) -> Outcome<()> {
+    pub(crate) fn commit(&mut self) -> Outcome<()> {
         if self.is_in_batch() {
+            self.write_counter()?;
             return self.run("COMMIT").map_err(LocalError::into_commit);
         }
+        self.roll_back();
         // The single step has already reported the error.
         if self.alone { Ok(()) } else { Err(LocalError::RolledBack) }
     }

@@ -6,12 +6,13 @@ use rusqlite::params;
 
 use super::{
     Tables,
-    record::{AcquireStep, Granted, LeaseRow, signed},
+    record::{AcquireStep, Ended, Granted, LeaseRow, signed},
     shares::{Group, Held},
+    tokens::Tokens,
     waiters::DELETE_WAITER,
 };
 use crate::{
-    HolderInfo, Share,
+    HolderInfo, OwnerId, Share,
     backend::local::{
         error::{LocalError, Outcome},
         process::Proof,
@@ -22,6 +23,9 @@ use crate::{
 pub(super) const INSERT_LEASE: &str = "\
     INSERT OR REPLACE INTO lease (name, owner, token, granted_at, expires_at, broken, identity, proof) \
     VALUES (?1, ?2, ?3, ?4, ?5, 0, ?6, ?7)";
+pub(super) const INSERT_UNUSED: &str = "\
+    INSERT OR IGNORE INTO lease (name, owner, token, granted_at, expires_at, broken, identity, proof) \
+    SELECT ?1, ?2, ?3, ?4, ?5, 0, ?6, ?7 WHERE NOT EXISTS (SELECT 1 FROM waiter WHERE name = ?1)";
 
 /// Why an acquire was refused.
 #[derive(Clone, Debug)]
@@ -39,6 +43,38 @@ type Answer = Outcome<Result<Granted, Conflict>>;
 impl Tables {
     /// Grants to a holder again, or to a request for which the holders and the waiters before it leave enough.
     pub(crate) fn acquire(&mut self, ask: &AcquireStep) -> Answer {
+        match self.grant_unused(ask)? {
+            Some(granted) => Ok(Ok(granted)),
+            None => self.step(|tables| tables.acquire_any(ask)),
+        }
+    }
+
+    /// Releases the lease with the end `seen`. If nobody waits, the same step grants `next`.
+    pub(crate) fn swap(
+        &mut self,
+        owner: OwnerId,
+        seen: u64,
+        next: &AcquireStep,
+    ) -> Outcome<(Ended, Option<Granted>)> {
+        match self.release_unchanged(&next.name, owner, seen)? {
+            Ended::Done => Ok((Ended::Done, self.grant_unused(next)?)),
+            ended => Ok((ended, None)),
+        }
+    }
+
+    /// Grants a name that has no row at all to a new exclusive request. That is one statement, which needs no savepoint.
+    fn grant_unused(&mut self, ask: &AcquireStep) -> Outcome<Option<Granted>> {
+        if ask.queued.is_some() || !ask.share.is_exclusive() {
+            return Ok(None);
+        }
+        let Some(tokens) = self.next_tokens(ask.successors)? else { return Ok(None) };
+        let (granted, true) = self.insert_lease(INSERT_UNUSED, ask, tokens)? else {
+            return Ok(None);
+        };
+        self.use_up(tokens).map(|()| Some(granted))
+    }
+
+    fn acquire_any(&mut self, ask: &AcquireStep) -> Answer {
         if let Some(this_peer) = &ask.queued {
             self.check_standing(this_peer, Some(ask.owner))?;
         }
@@ -146,19 +182,30 @@ impl Tables {
     }
 
     fn grant(&mut self, ask: &AcquireStep) -> Outcome<Granted> {
-        let (token, reserved) = self.take_tokens(ask.successors)?;
+        let tokens = self.take_tokens(ask.successors)?;
+        Ok(self.insert_lease(INSERT_LEASE, ask, tokens)?.0)
+    }
+
+    /// Also says whether the statement has inserted the lease.
+    fn insert_lease(
+        &self,
+        insert: &str,
+        ask: &AcquireStep,
+        tokens: Tokens,
+    ) -> Outcome<(Granted, bool)> {
         let ends = self.now.saturating_add(ask.ttl_ns);
+        let granted = Granted::read(tokens.first, ends, Share::Exclusive)?;
         let row = params![
             ask.name.as_str(),
             ask.owner.as_bytes(),
-            token,
+            tokens.first,
             signed(self.now),
             signed(ends),
             ask.identity,
             ask.proof
         ];
-        self.execute(INSERT_LEASE, row)?;
-        Ok(Granted { reserved, ..Granted::read(token, ends, Share::Exclusive)? })
+        let is_inserted = self.statement(insert)?.execute(row)? == 1;
+        Ok((Granted { reserved: tokens.reserved, ..granted }, is_inserted))
     }
 
     fn enqueue(&self, ask: &AcquireStep) -> Outcome<()> {

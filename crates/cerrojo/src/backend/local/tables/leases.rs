@@ -22,13 +22,15 @@ pub(super) const RENEW_UNCHANGED: &str = "UPDATE lease SET counted_from = ?3, ex
     WHERE name = ?1 AND owner = ?2 AND expires_at = ?5 AND broken = 0 AND granted_at <= ?3 AND (proof IS NULL OR proof = ?6)";
 pub(super) const RELEASE_UNCHANGED: &str =
     "DELETE FROM lease WHERE name = ?1 AND owner = ?2 AND expires_at = ?3";
+pub(super) const RELEASE_UNWANTED: &str = "DELETE FROM lease WHERE name = ?1 AND owner = ?2 AND expires_at = ?3 \
+    AND NOT EXISTS (SELECT 1 FROM waiter WHERE name = ?1)";
 pub(super) const SELECT_LEASE: &str = "\
     SELECT name, owner, token, granted_at, expires_at, broken, identity, proof, counted_from, taken, total \
     FROM lease WHERE name = ?1";
 
 /// This process as a holder, from its own proof if it has one.
 fn holder(own_proof: Option<&str>) -> Outcome<Proof> {
-    Ok(read_proof(own_proof)?.unwrap_or_else(Proof::unseen))
+    Ok(read_proof(own_proof)?.unwrap_or_else(|| Proof::unseen(None)))
 }
 
 impl Tables {
@@ -169,6 +171,20 @@ impl Tables {
         };
         self.wake_fitting(name, Load::default())?;
         Ok(if ends > now { Ended::Done } else { Ended::Gone })
+    }
+
+    /// As [`Tables::release`] with `seen`. An exclusive lease for which nobody waits needs one statement and no savepoint.
+    pub(crate) fn release_unchanged(
+        &mut self,
+        name: &LockName,
+        owner: OwnerId,
+        seen: u64,
+    ) -> Outcome<Ended> {
+        let row = params![name.as_str(), owner.as_bytes(), signed(seen)];
+        if seen > self.now && self.statement(RELEASE_UNWANTED)?.execute(row)? == 1 {
+            return Ok(Ended::Done);
+        }
+        self.step(|tables| tables.release(name, owner, Some(seen)))
     }
 
     /// Removes the owner's exclusive lease, and says when it would have ended. None: it has none with the end that was seen.

@@ -56,6 +56,7 @@ impl Tables {
             machine,
             store_id: StoreId::from_bytes([0; 16]),
             now: 0,
+            counter: None,
             tokens_low: true,
             suspended: None,
             alone: false,

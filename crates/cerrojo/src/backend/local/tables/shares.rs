@@ -197,7 +197,7 @@ impl Tables {
 
     /// The caller has checked that the group leaves enough.
     pub(super) fn grant_share(&mut self, group: &mut Group, ask: &AcquireStep) -> Outcome<Granted> {
-        let (token, _) = self.take_tokens(0)?;
+        let token = self.take_tokens(0)?.first;
         let ends = self.now.saturating_add(ask.ttl_ns);
         let (taken, total) = columns(ask.share);
         self.count_in(group, ask.share)?;

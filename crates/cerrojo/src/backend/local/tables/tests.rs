@@ -8,9 +8,9 @@ use rusqlite::{Connection, StatementStatus, params};
 use tempfile::TempDir;
 
 use super::{
-    grants::INSERT_LEASE,
+    grants::{INSERT_LEASE, INSERT_UNUSED},
     inspect::Seen,
-    leases::{RELEASE_UNCHANGED, RENEW_UNCHANGED, SELECT_LEASE},
+    leases::{RELEASE_UNCHANGED, RELEASE_UNWANTED, RENEW_UNCHANGED, SELECT_LEASE},
     open::APPLICATION_ID,
     record::{now, signed, unsigned},
     waiters::SELECT_QUEUE,
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Identity, LockName, OwnerId, Share, StoreId, Ttl,
     backend::local::{
-        error::Outcome,
+        error::{LocalError, Outcome},
         process::{Machine, Proof},
         sockets::PeerId,
     },
@@ -57,6 +57,21 @@ impl Store {
 
     fn prolong(&mut self, owner: OwnerId, ttl_ns: u64) -> u64 {
         self.step(|tables| tables.prolong(&job(), owner, ttl_ns)).unwrap().ends
+    }
+
+    fn join(&mut self, share: &str) -> AcquireStep {
+        let queued = Some(Peer { peer: PeerId::from_bytes([1; 16]), proof: None });
+        let ask = AcquireStep { queued, share: share.parse().unwrap(), ..ask(owner(), LONG_NS) };
+        assert!(self.step(|tables| tables.acquire(&ask)).is_err());
+        ask
+    }
+
+    fn woken(&mut self) -> Vec<OwnerId> {
+        self.tables.take_effects().wakes.into_iter().map(|wake| wake.owner).collect()
+    }
+
+    fn runs(&self, text: &str) -> i32 {
+        self.tables.statement(text).unwrap().get_status(StatementStatus::Run)
     }
 
     fn current_grant(&mut self) -> Option<(i64, u64)> {
@@ -183,10 +198,15 @@ fn no_statement_is_planned_anew_for_another_value() {
         let renewed = store.step(|tables| tables.renew((&job(), owner), LONG_NS, held, None));
         let ends = renewed.map(|renewed| renewed.ends);
         store.step(|tables| tables.release(&job(), owner, ends));
+        // The second acquire finds a lease that has ended.
+        store.acquire(OwnerId::random(), 0).unwrap();
+        let ends = store.acquire(owner, SHORT_NS).unwrap().ends;
+        store.step(|tables| tables.release_unchanged(&job(), owner, ends));
     }
-    for text in [INSERT_LEASE, RENEW_UNCHANGED, RELEASE_UNCHANGED, SELECT_LEASE, SELECT_QUEUE] {
+    let general = [INSERT_LEASE, RELEASE_UNCHANGED, SELECT_LEASE, SELECT_QUEUE];
+    for text in [INSERT_UNUSED, RENEW_UNCHANGED, RELEASE_UNWANTED].into_iter().chain(general) {
+        assert!(store.runs(text) >= 3, "{text}");
         let statement = store.tables.statement(text).unwrap();
-        assert!(statement.get_status(StatementStatus::Run) >= 3, "{text}");
         assert_eq!(statement.get_status(StatementStatus::RePrepare), 0, "{text}");
     }
 }
@@ -298,9 +318,7 @@ fn a_store_of_the_first_release_keeps_its_leases_and_goes_on_above_its_tokens() 
 fn a_waiter_from_another_boot_delays_nobody() {
     let (mut store, holder) = (Store::new(), owner());
     store.acquire(holder, SHORT_NS).unwrap();
-    let queued = Some(Peer { peer: PeerId::from_bytes([1; 16]), proof: None });
-    let ask = AcquireStep { queued, ..ask(owner(), SHORT_NS) };
-    assert!(store.step(|tables| tables.acquire(&ask)).is_err());
+    store.join("exclusive");
     store.step(|tables| tables.release(&job(), holder, None));
     assert!(store.acquire(holder, SHORT_NS).is_err(), "a living waiter is next");
     let text = "UPDATE peer SET alive_until = alive_until + ?1";
@@ -314,4 +332,73 @@ fn tokens_follow_the_clock_and_are_exact_in_every_language() {
     let before = crate::clock::wall_micros();
     let token = store.acquire(owner(), SHORT_NS).unwrap().token.get();
     assert!((before..1 << 53).contains(&token), "{token} at {before}");
+}
+
+#[test]
+fn a_batch_on_unused_names_needs_one_statement_for_each_request() {
+    let mut store = Store::new();
+    store.tables.begin(20).unwrap();
+    for _ in 0..10 {
+        let ask = ask(owner(), SHORT_NS);
+        let ends = store.tables.acquire(&ask).unwrap().unwrap().ends;
+        assert_eq!(store.tables.release_unchanged(&job(), ask.owner, ends).unwrap(), Ended::Done);
+    }
+    store.tables.commit().unwrap();
+    let runs = [INSERT_UNUSED, RELEASE_UNWANTED, "SAVEPOINT step"].map(|text| store.runs(text));
+    assert_eq!(runs, [10, 10, 0]);
+}
+
+/// The counter is ahead of the clock here, so only the counter orders the tokens.
+#[test]
+fn tokens_rise_through_undone_steps_and_the_batches_of_two_processes() {
+    let mut store = Store::new();
+    let db = Connection::open(store._folder.path().join("locks.db")).unwrap();
+    db.execute("UPDATE store SET next_token = ?1, grant_to = ?1 + 99999", [1_i64 << 52]).unwrap();
+    let mut other = Tables::open(db, Machine::this().unwrap()).unwrap();
+    let mut tokens = Vec::new();
+    for _ in 0..2 {
+        for tables in [&mut store.tables, &mut other] {
+            tables.begin(4).unwrap();
+            for share in [Share::Exclusive, Share::Shared, Share::Exclusive] {
+                let ask = AcquireStep { share, ..ask(owner(), SHORT_NS) };
+                tokens.push(tables.acquire(&ask).unwrap().unwrap().token);
+                tables.release(&job(), ask.owner, None).unwrap();
+            }
+            let undone = tables.step(|tables| {
+                tables.acquire(&ask(owner(), SHORT_NS)).and(Err::<(), _>(LocalError::NoTokens))
+            });
+            assert!(undone.is_err());
+            tables.commit().unwrap();
+        }
+    }
+    assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
+}
+
+#[test]
+fn a_swap_grants_only_if_its_release_is_done_and_nobody_waits() {
+    let (mut store, first, second) = (Store::new(), owner(), ask(owner(), SHORT_NS));
+    let held = store.acquire(first, SHORT_NS).unwrap();
+    let ends = store.prolong(first, LONG_NS);
+    let late = store.step(|tables| tables.swap(first, held.ends, &second));
+    assert!(matches!(late, (Ended::Renewed(_), None)), "{late:?}");
+
+    let swapped = store.step(|tables| tables.swap(first, ends, &second));
+    let (Ended::Done, Some(next)) = swapped else { panic!("{swapped:?}") };
+    assert!(next.token > held.token);
+
+    let waiter = store.join("exclusive").owner;
+    let third = store.step(|tables| tables.swap(second.owner, next.ends, &ask(owner(), SHORT_NS)));
+    assert!(matches!(third, (Ended::Done, None)), "{third:?}");
+    assert_eq!(store.woken(), [waiter]);
+
+    store.step(|tables| tables.leave(&job(), waiter));
+    let again = store.step(|tables| tables.swap(first, ends, &second));
+    assert!(matches!(again, (Ended::Gone, None)), "{again:?}");
+}
+
+#[test]
+fn the_release_of_an_expired_lease_says_that_it_has_gone() {
+    let (mut store, owner) = (Store::new(), owner());
+    let ends = store.acquire(owner, 0).unwrap().ends;
+    assert_eq!(store.step(|tables| tables.release_unchanged(&job(), owner, ends)), Ended::Gone);
 }

@@ -28,19 +28,64 @@ pub(super) fn are_low(left: i64) -> bool {
     left < RESERVE_LOW
 }
 
+/// The counter, as a batch has it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Counter {
+    next: i64,
+    /// What the tables have as the next token.
+    stored: i64,
+    mark: i64,
+}
+
+/// The tokens of one grant.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tokens {
+    pub(super) first: i64,
+    /// How many right after it are for the successors.
+    pub(super) reserved: u8,
+}
+
 impl Tables {
-    /// The next token, and how many of those right after it are reserved for `successors`. None is left when the clock has passed
-    /// the mark: then the mark is moved up after the batch.
-    pub(super) fn take_tokens(&mut self, successors: u8) -> Outcome<(i64, u8)> {
-        let (next, mark): (i64, i64) = self
-            .statement("SELECT next_token, grant_to FROM store")?
-            .query_row([], |row| Ok((row.get(0)?, row.get(1)?)))?;
+    /// The tokens for the next grant. None is left when the clock has passed the mark: then the mark is moved up after the batch.
+    pub(super) fn next_tokens(&mut self, successors: u8) -> Outcome<Option<Tokens>> {
+        let Counter { next, mark, .. } = *self.counter()?;
         let last = next.max(signed(clock_micros()));
         let reserved = u8::try_from(last - next).unwrap_or(u8::MAX).min(successors);
         self.tokens_low |= are_low(mark.saturating_sub(last));
-        let next = last.checked_add(1).filter(|_| last <= mark).ok_or(LocalError::NoTokens)?;
-        self.execute("UPDATE store SET next_token = ?1", [next])?;
-        Ok((last - i64::from(reserved), reserved))
+        let tokens = Tokens { first: last - i64::from(reserved), reserved };
+        Ok((last <= mark && last < i64::MAX).then_some(tokens))
+    }
+
+    /// Raises the counter above these tokens. A step that is undone later only leaves a gap.
+    pub(super) fn use_up(&mut self, tokens: Tokens) -> Outcome<()> {
+        self.counter()?.next = tokens.first + i64::from(tokens.reserved) + 1;
+        Ok(())
+    }
+
+    pub(super) fn take_tokens(&mut self, successors: u8) -> Outcome<Tokens> {
+        let tokens = self.next_tokens(successors)?.ok_or(LocalError::NoTokens)?;
+        self.use_up(tokens).map(|()| tokens)
+    }
+
+    fn counter(&mut self) -> Outcome<&mut Counter> {
+        let counter = match self.counter {
+            Some(counter) => counter,
+            None => {
+                let (next, mark) = self
+                    .statement("SELECT next_token, grant_to FROM store")?
+                    .query_row([], |row| Ok((row.get(0)?, row.get(1)?)))?;
+                Counter { next, stored: next, mark }
+            }
+        };
+        Ok(self.counter.insert(counter))
+    }
+
+    /// The last statement of a batch, so its grants and the counter are committed together.
+    pub(super) fn write_counter(&mut self) -> Outcome<()> {
+        match self.counter.take().filter(|counter| counter.next != counter.stored) {
+            Some(counter) => self.execute("UPDATE store SET next_token = ?1", [counter.next]),
+            None => Ok(()),
+        }
     }
 
     /// Moves the mark up when the last batches have come near it. The caller has the write lock.

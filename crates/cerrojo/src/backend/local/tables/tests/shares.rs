@@ -1,7 +1,6 @@
 //! Shares beside the statements of the first release, and with clocks that were set back.
 
 use super::*;
-use crate::backend::local::error::LocalError;
 
 const OLD_GRANT: &str = "INSERT OR REPLACE INTO lease (name, owner, token, granted_at, expires_at, broken, identity, proof) \
      VALUES ('job', zeroblob(16), 1, 1, 2, 0, '{}', NULL)";
@@ -26,17 +25,6 @@ impl Store {
     fn take(&mut self, share: &str, ttl_ns: u64) -> (OwnerId, Granted) {
         let ask = asking(share, ttl_ns);
         (ask.owner, self.step(|tables| tables.acquire(&ask)).unwrap())
-    }
-
-    fn join(&mut self, share: &str) -> AcquireStep {
-        let queued = Some(Peer { peer: PeerId::from_bytes([1; 16]), proof: None });
-        let ask = AcquireStep { queued, ..asking(share, LONG_NS) };
-        assert!(!self.enters(&ask));
-        ask
-    }
-
-    fn woken(&mut self) -> Vec<OwnerId> {
-        self.tables.take_effects().wakes.into_iter().map(|wake| wake.owner).collect()
     }
 
     fn renews(&mut self, owner: OwnerId) -> bool {
