@@ -54,7 +54,7 @@ use crate::exit;
 /// A lock name is any text of 1 to 512 bytes without control characters.
 #[derive(Debug, Parser)]
 #[command(name = "cerrojo", version, after_help = examples::help(examples::PROGRAM), max_term_width = 100)]
-pub(crate) struct Args {
+pub(crate) struct Args<C: Subcommand = Command> {
     /// The store that keeps the locks. Fenced: `local:` (this machine, default folder), `local:FOLDER`,
     /// `postgres://USER@HOST/DATABASE`, `etcd://HOST:PORT,HOST:PORT`, `zookeeper://HOST:PORT,HOST:PORT`,
     /// `kubernetes://` (the cluster of this pod or of kubectl), `kubernetes://NAMESPACE`,
@@ -70,7 +70,7 @@ pub(crate) struct Args {
     pub(crate) json: bool,
 
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub(crate) command: C,
 }
 
 #[derive(Debug, Subcommand)]
@@ -96,6 +96,12 @@ pub(crate) enum Command {
     Lab(LabArgs),
     Completions(CompletionsArgs),
     Man(ManArgs),
+}
+
+// To describe all commands to clap would take a twentieth of a short run.
+#[derive(Debug, Subcommand)]
+enum OnlyRun {
+    Run(RunArgs),
 }
 
 /// See locks break and fences hold on real servers; starts the program `cerrojo-lab`
@@ -210,7 +216,10 @@ pub(crate) struct ManArgs {
 impl Args {
     /// Parses the command line. `store` is `None` if the user has named no store.
     pub(crate) fn read() -> Result<Self, clap::Error> {
-        Self::of(&Self::command().try_get_matches()?)
+        let may_be_run = std::env::args_os().any(|word| word == "run");
+        // Help and errors come from the whole command line.
+        let run = may_be_run.then(|| Args::<OnlyRun>::command().try_get_matches().ok()).flatten();
+        Self::of(&run.map_or_else(|| Self::command().try_get_matches(), Ok)?)
     }
 
     fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
@@ -327,13 +336,13 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Args::command().debug_assert();
+        <Args>::command().debug_assert();
     }
 
     #[test]
     fn a_store_is_named_before_the_command_or_behind_it() {
         let store = |line: &str| {
-            let matches = Args::command().mut_arg("store", |store| store.env(None::<&str>));
+            let matches = <Args>::command().mut_arg("store", |store| store.env(None::<&str>));
             Args::of(&matches.try_get_matches_from(line.split(' ')).unwrap()).unwrap().store
         };
         assert_eq!(store("cerrojo ls"), None);

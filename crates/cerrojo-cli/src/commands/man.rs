@@ -15,7 +15,7 @@ use crate::{
 const SOURCE: &str = concat!("cerrojo ", env!("CARGO_PKG_VERSION"));
 
 pub(crate) fn run(args: &ManArgs) -> Result<Exit, Failure> {
-    let mut command = Args::command().disable_help_subcommand(true);
+    let mut command = <Args>::command().disable_help_subcommand(true);
     command.build();
     match &args.out {
         Some(folder) => {
