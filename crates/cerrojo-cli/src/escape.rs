@@ -21,7 +21,12 @@ fn escaped(
     is_unwanted: impl Fn(char) -> bool,
     number: impl Fn(char) -> String,
 ) -> String {
-    let mut shown = String::with_capacity(text.len());
+    // Callers add a line break.
+    let mut shown = String::with_capacity(text.len() + 1);
+    // Without an early exit, the compiler checks many bytes at once.
+    if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
+        return shown + text;
+    }
     for c in text.chars() {
         match needs_escape(c) && is_unwanted(c) {
             true => shown += &number(c),

@@ -1,9 +1,11 @@
 //! All output to stderr. The reader may be slow, like `less` or a terminal after Ctrl-S, and renewals, waits and
-//! releases must not block on it. So a thread writes each line in one piece. When its queue is full, lines are dropped
-//! and counted.
+//! releases must not block on it. So a thread writes each line in one piece, together with others that are queued. When its queue
+//! is full, lines are dropped and counted.
 
 use std::{
+    borrow::Cow,
     io::{self, Write},
+    iter,
     sync::{
         OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -20,6 +22,8 @@ use crate::{escape, system};
 
 /// The capacity of the queue, in lines.
 const LINES_MAX: usize = 1_000;
+/// How long the thread lets lines gather after it has found several. Meanwhile no line has to wake it.
+const GATHERING: Duration = Duration::from_millis(1);
 
 /// `None`: the thread could not be started.
 static WRITER: OnceLock<Option<Sender<Message>>> = OnceLock::new();
@@ -38,7 +42,7 @@ enum Message {
 
 /// Prints one or more lines without blocking. Errors are ignored: there is nowhere to report them.
 pub(crate) fn print(text: &str) {
-    put(&(escape::lines(text.trim_end()) + "\n"));
+    put(escape::lines(text.trim_end()) + "\n");
 }
 
 /// Prints a status line only if the queue is empty. On a slow terminal the line would be out of date.
@@ -76,7 +80,9 @@ pub(crate) struct Log(pub(crate) fn(&str) -> String);
 
 impl Write for Log {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        put(&(self.0(String::from_utf8_lossy(event).trim_end()) + "\n"));
+        // The strict check is many times quicker.
+        let text = str::from_utf8(event).map_or_else(|_| String::from_utf8_lossy(event), Cow::from);
+        put(self.0(text.trim_end()) + "\n");
         Ok(event.len())
     }
 
@@ -86,12 +92,13 @@ impl Write for Log {
 }
 
 /// Prints text without escaping.
-pub(crate) fn put(text: &str) {
+pub(crate) fn put(text: impl Into<String>) {
     if UNWRITTEN.load(Ordering::Relaxed) >= LINES_MAX {
         DROPPED.fetch_add(1, Ordering::Relaxed);
         return;
     }
-    let text = gap() + text;
+    let mut text = text.into();
+    text.insert_str(0, &gap());
     match WRITER.get_or_init(start) {
         Some(writer) => send(writer, text),
         None => system::write_stderr(text.as_bytes(), Some(Duration::ZERO)),
@@ -137,13 +144,48 @@ fn start() -> Option<Sender<Message>> {
 }
 
 fn serve(messages: &Receiver<Message>) {
-    for order in messages {
-        match order {
-            Message::Write(text) => {
-                system::write_stderr(text.as_bytes(), None);
-                UNWRITTEN.fetch_sub(1, Ordering::Relaxed);
+    let mut piece = Piece::default();
+    while let Ok(first) = messages.recv() {
+        let mut found = 0_usize;
+        for message in iter::once(first).chain(messages.try_iter()) {
+            match message {
+                Message::Write(text) => {
+                    piece.add(&text);
+                    found += 1;
+                }
+                Message::Flush(done) => {
+                    piece.write();
+                    done();
+                }
             }
-            Message::Flush(done) => done(),
         }
+        piece.write();
+        if found > 1 {
+            #[expect(clippy::disallowed_methods, reason = "this thread runs no executor")]
+            thread::sleep(GATHERING);
+        }
+    }
+}
+
+/// The lines of the next write. Other processes may share stderr, so it has no more bytes than a pipe keeps together.
+#[derive(Default)]
+struct Piece {
+    text: String,
+    lines: usize,
+}
+
+impl Piece {
+    fn add(&mut self, text: &str) {
+        if self.text.len() + text.len() > system::PIECE_BYTES_MAX {
+            self.write();
+        }
+        self.text += text;
+        self.lines += 1;
+    }
+
+    fn write(&mut self) {
+        system::write_stderr(self.text.as_bytes(), None);
+        self.text.clear();
+        UNWRITTEN.fetch_sub(std::mem::take(&mut self.lines), Ordering::Relaxed);
     }
 }

@@ -34,8 +34,8 @@ pub(crate) use self::this::{
     },
     signals::{Children, Signal, Signals, blocked, end_by},
     terminal::{
-        Terminal, close_stderr, ends_a_wait, has_status_line, is_passed_on, is_stdin_readable,
-        signal_own_group, status_width, write_stderr,
+        PIECE_BYTES_MAX, Terminal, close_stderr, ends_a_wait, has_status_line, is_passed_on,
+        is_stdin_readable, signal_own_group, status_width, write_stderr,
     },
 };
 #[cfg(unix)]

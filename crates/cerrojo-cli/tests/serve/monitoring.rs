@@ -1,7 +1,7 @@
 //! The log on stderr, and `/metrics`.
 
 use std::{
-    io::{self, BufRead, BufReader, PipeReader},
+    io::{self, BufRead, BufReader, PipeReader, PipeWriter},
     thread,
 };
 
@@ -24,6 +24,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test(the_level_warn_turns_the_lines_off),
         test(a_log_that_nobody_reads_does_not_stop_the_server),
         test(dropped_lines_are_counted),
+        test(two_busy_servers_on_one_pipe_lose_no_line_and_mix_none),
         test(requests_are_counted_by_their_outcome),
         test(gauges_rise_and_come_back),
         test(the_manual_has_every_metric),
@@ -112,19 +113,40 @@ fn the_level_warn_turns_the_lines_off() {
     assert_eq!(server.log(), "");
 }
 
-/// A server that has logged more than its pipe and its queue hold.
-fn flooded() -> (Process, Client, PipeReader) {
-    let (port, (log, stderr)) = (Port::reserve().unwrap(), io::pipe().unwrap());
+/// A server that has logged so many long lines.
+fn logging(stderr: PipeWriter, lines: usize) -> (Process, Client) {
+    let port = Port::reserve().unwrap();
     let mut command = cerrojo("memory:", &["--json", "serve", "--listen", &port.address()]);
     let server = Process::spawn(command.stderr(stderr)).unwrap();
     server.line(LONG).unwrap();
     let client = Client::at(&port.address());
     let renew = json!({"name": "x".repeat(512), "owner": OWNER}).to_string();
     let (mut connection, renew) = (client.connect(), client.request("POST /v1/renew", renew));
-    for _ in 0..1500 {
+    for _ in 0..lines {
         assert_eq!(connection.send(&renew).answer().status, 410);
     }
+    (server, client)
+}
+
+/// A server that has logged more than its pipe and its queue hold.
+fn flooded() -> (Process, Client, PipeReader) {
+    let (log, stderr) = io::pipe().unwrap();
+    let (server, client) = logging(stderr, 1500);
     (server, client, log)
+}
+
+/// The pipe is full at first, so both servers have many lines to write at once.
+fn two_busy_servers_on_one_pipe_lose_no_line_and_mix_none() {
+    let (log, stderr) = io::pipe().unwrap();
+    let servers = [stderr.try_clone().unwrap(), stderr].map(|stderr| logging(stderr, 800).0);
+    let reader = thread::spawn(|| Vec::from_iter(BufReader::new(log).lines().map(Result::unwrap)));
+    for mut server in servers {
+        server.terminate().unwrap();
+        server.wait(LONG).unwrap();
+    }
+    let parse = |line: &String| serde_json::from_str(line).unwrap_or_else(|_| panic!("{line}"));
+    let lines: Vec<Value> = reader.join().unwrap().iter().map(parse).collect();
+    assert_eq!(lines.iter().filter(|line| line["request"] == "renew").count(), 1600);
 }
 
 fn a_log_that_nobody_reads_does_not_stop_the_server() {

@@ -177,6 +177,9 @@ pub(crate) fn status_width() -> Option<usize> {
     Some(termios::tcgetwinsize(io::stderr()).map_or(0, |size| size.ws_col.into()))
 }
 
+/// A pipe never mixes a write of this length with those of other processes.
+pub(crate) const PIECE_BYTES_MAX: usize = nix::libc::PIPE_BUF;
+
 /// Writes in one piece if the system allows. Another program may have made the stream non-blocking, so this polls for
 /// at most `limit`.
 pub(crate) fn write_stderr(mut text: &[u8], limit: Option<Duration>) {

@@ -66,6 +66,9 @@ pub(crate) fn status_width() -> Option<usize> {
     screen_buffer_info(winapi_util::HandleRef::stderr()).ok()?.size().0.try_into().ok()
 }
 
+/// Windows promises no length that a pipe keeps together, so each line has a write of its own.
+pub(crate) const PIECE_BYTES_MAX: usize = 0;
+
 /// The standard library turns the text into what a console takes.
 pub(crate) fn write_stderr(text: &[u8], _limit: Option<Duration>) {
     drop(io::stderr().write_all(text));
