@@ -11,8 +11,9 @@ use std::{
     thread,
 };
 
-use cerrojo_testbed::{PostgresBuilder, PostgresServer, Shared};
+use cerrojo_testbed::{PostgresBuilder, PostgresServer, Proxy, Shared, fewest_round_trips};
 use cerrojo_tests::faults::Breakable;
+use futures_util::FutureExt;
 use libtest_mimic::Trial;
 
 use crate::{
@@ -159,6 +160,7 @@ const TESTS: Tests<Servers> = &[
     ("a_user_without_a_name_is_asked_for_one_in_the_url", user_without_a_name),
     ("keywords_and_values_name_the_same_store", keywords_and_values_name_the_same_store),
     ("prune_removes_free_rows_and_no_held_ones", prune_removes_free_rows_and_no_held_ones),
+    ("a_job_starts_after_four_round_trips", a_job_starts_after_four_round_trips),
     ("a_url_that_is_wrong_is_not_repeated", a_url_that_is_wrong_is_not_repeated),
 ];
 
@@ -239,6 +241,23 @@ fn prune_removes_free_rows_and_no_held_ones(servers: &Servers) {
     assert_eq!(answer(&site.world.run(&["prune", "--json"]))["pruned"], 3);
     assert_eq!(answer(&site.world.run(&["prune", "--json"]))["pruned"], 0);
     assert_eq!(site.sql("SELECT name FROM SCHEMA.lock"), "held");
+}
+
+/// TCP's handshake, the login, the greeting and the acquire. TLS and a password would add theirs.
+fn a_job_starts_after_four_round_trips(_: &Servers) {
+    let server = start(&builder().hba("host all all 127.0.0.1/32 trust"));
+    let site = Site::on(Arc::new(server)).with_tables();
+    let proxy = Proxy::start(site.server.port()).unwrap();
+    let url = site.url(CLIENT).replace(&site.server.address(), &proxy.address());
+    let fewest = fewest_round_trips(4, || async {
+        let world = World::on(format!("{url}&sslmode=disable"));
+        let round_trips = proxy.count_round_trips().unwrap();
+        let runner = world.enter("in", &["x"]);
+        let count = round_trips.stop().unwrap();
+        world.leave("in", runner);
+        count
+    });
+    assert_eq!(fewest.now_or_never(), Some(4));
 }
 
 fn a_url_that_is_wrong_is_not_repeated(_: &Servers) {

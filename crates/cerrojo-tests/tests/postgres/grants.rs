@@ -6,7 +6,9 @@ mod crash;
 mod crowds;
 mod expiry;
 mod failover;
+mod hand_overs;
 mod init;
+mod passing;
 mod races;
 mod released;
 mod site;
@@ -58,6 +60,18 @@ fn all(shared: &Shared) -> Vec<Trial> {
         crowds::names_in_different_orders_while_all_are_broken_and_pruned,
         crash::a_server_killed_amid_grants_forgets_none_and_repeats_no_token,
         crash::a_role_with_another_isolation_level_is_told_which_the_locks_need,
+        passing::a_passed_lease_has_rising_tokens_below_the_next_grant,
+        passing::each_grant_of_a_batch_has_tokens_for_its_own_successors,
+        passing::a_lease_that_was_handed_over_has_tokens_to_pass,
+        passing::a_repeated_acquire_has_its_first_token_and_tokens_to_pass,
+        passing::a_refused_acquire_reserves_nothing,
+        passing::reserved_tokens_outlast_a_crash,
+        passing::passing_at_full_speed_repeats_no_token_after_a_restore,
+        passing::a_store_that_is_ahead_of_its_clock_reserves_nothing,
+        passing::older_tables_pass_nothing_until_init_has_run,
+        hand_overs::only_a_hand_over_that_is_renewed_before_use_skips_the_sync,
+        hand_overs::a_lease_that_was_handed_over_outlasts_a_crash,
+        hand_overs::a_waiter_whose_hand_over_is_undone_waits_on,
         failover::holders_and_waiters_go_on_at_a_promoted_standby_and_tokens_jump,
         failover::tokens_jump_also_where_the_standby_lacked_the_latest_grants,
         failover::tokens_jump_where_a_backup_is_restored_to_a_point_in_time,
@@ -70,6 +84,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         failover::a_lease_that_ended_long_before_a_promotion_does_not_come_back,
         failover::a_lease_runs_for_its_ttl_at_a_promoted_standby_whose_clock_is_ahead,
         failover::an_old_primary_that_is_back_grants_nothing_to_who_names_both,
+        failover::an_old_primary_is_not_used_in_place_of_a_new_one_that_refuses_the_role,
         failover::a_server_that_is_silent_hardly_delays_who_was_connected,
         init::sixteen_at_once_make_one_store,
         init::init_while_locks_are_in_use_changes_nothing_and_interrupts_nobody,

@@ -5,6 +5,7 @@ mod costs;
 mod guarded;
 mod notifications;
 mod prune;
+mod round_trips;
 mod site;
 mod waiters;
 
@@ -37,6 +38,8 @@ fn all(shared: &Shared) -> Vec<Trial> {
         costs::a_waiting_process_uses_no_cpu,
         costs::an_uncontended_cycle_is_two_commits_and_reads_no_queue,
         costs::a_hand_off_is_one_statement,
+        round_trips::a_warm_acquire_and_a_release_take_one_round_trip_each,
+        round_trips::a_cold_start_takes_four_round_trips_to_the_grant,
         waiters::a_direct_grant_is_never_valid_beyond_the_servers_expiry,
         waiters::a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_expiry,
         waiters::a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant,

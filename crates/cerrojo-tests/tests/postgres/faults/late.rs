@@ -182,14 +182,14 @@ async fn stopped_with_a_waiter() -> Outcome {
     Ok(next.release().await?)
 }
 
-/// The notification of a hand-over does not tell the end of the lease.
+/// The notification of a hand-over does not tell the end of the lease. A TTL of 2 s is handed over whole, so no renewal tells it either.
 async fn handed_over(site: Site) -> Outcome {
     let two = Two::meet(site).await?;
     let Two { site, others, .. } = &two;
     let store = Postgres::connect(&site.url("call_limit_ms=1000")).await?;
     let mut lease = loop {
         let (name, owner) = two.standing().await?;
-        let request = Request::new(name.clone(), ttl(60_000)).with_wait(LONG);
+        let request = Request::new(name.clone(), ttl(2_000)).with_wait(LONG);
         let hand_over = async {
             site.until_waiting("a", 1).await?;
             Outcome::Ok(others.release(&name, owner).await?)
@@ -198,8 +198,9 @@ async fn handed_over(site: Site) -> Outcome {
         handed_over?;
         let Acquired::Granted(mut lease) = acquired? else { panic!("refused") };
         // A waiter that does not listen yet finds its grant by asking, and so learns the end.
-        if lease.is_provisional() && others.renew(&name, lease.owner(), ttl(HOUR_MS)).await.is_ok()
-        {
+        let knows_only_its_length =
+            lease.version().is_some_and(|version| version.cast_signed() < 0);
+        if knows_only_its_length && others.renew(&name, lease.owner(), ttl(HOUR_MS)).await.is_ok() {
             break lease;
         }
         drop(lease.release().await);

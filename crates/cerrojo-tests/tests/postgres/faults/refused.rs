@@ -94,7 +94,7 @@ async fn rights(site: Site) -> Outcome {
     site.server.superuser_sql(&granted)?;
     let locks = connect(&url).await?;
     works(&locks, "a").await?;
-    let acquire = format!("FUNCTION cerrojo.{}_acquire", site.table);
+    let acquire = format!("FUNCTION cerrojo.{0}_acquire, cerrojo.{0}_acquire_one", site.table);
     site.server.superuser_sql(&format!("REVOKE EXECUTE ON {acquire} FROM {}", site.table))?;
     let error = locks.try_acquire("a").await.unwrap_err();
     check_error(&error, &[ErrorKind::Invalid], &words)?;

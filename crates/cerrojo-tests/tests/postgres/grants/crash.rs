@@ -54,7 +54,7 @@ pub(crate) async fn a_server_killed_amid_grants_forgets_none_and_repeats_no_toke
 }
 
 /// Where nothing is written by itself within a round, and the role asks for no more.
-async fn site_that_forgets() -> Outcome<Site> {
+pub(crate) async fn site_that_forgets() -> Outcome<Site> {
     let builder = PostgresServer::builder().hba(TRUST);
     let lazy = builder.option("wal_writer_delay", "10s").option("wal_writer_flush_after", "1GB");
     let server = start(&lazy)?;

@@ -354,6 +354,23 @@ pub(crate) async fn an_old_primary_that_is_back_grants_nothing_to_who_names_both
     Ok(next.release().await?)
 }
 
+/// One query asks for the timeline and for the store, and its error has no timeline.
+// Proves: one-holder
+pub(crate) async fn an_old_primary_is_not_used_in_place_of_a_new_one_that_refuses_the_role(
+    _: Site,
+) -> Outcome {
+    let pair = Pair::start().await?;
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.standby.promote()?;
+    pair.standby.superuser_sql(&format!("REVOKE USAGE ON SCHEMA cerrojo FROM {ROLE}"))?;
+    // A client takes the old primary if the new one is a second slower, as on a busy machine.
+    until("a refusal", async || {
+        let error = pair.locks().await.err();
+        Ok(error.is_some_and(|error| format!("{error:?}").contains("42501")))
+    })
+    .await
+}
+
 /// As one whose machine has lost power: a lease of a few seconds outlives a cut all the same.
 pub(crate) async fn a_server_that_is_silent_hardly_delays_who_was_connected(site: Site) -> Outcome {
     let silent = std::net::TcpListener::bind("127.0.0.1:0")?;

@@ -220,14 +220,16 @@ pub(crate) async fn a_table_whose_name_is_taken_is_refused_with_the_reason(site:
 }
 
 /// Those of the functions that users call.
-const CALLED: [&str; 24] = [
+const CALLED: [&str; 28] = [
     "about",
     "acquire",
+    "acquire_one",
     "blockers",
     "break",
     "describe",
     "dismiss",
     "give_back",
+    "give_back_one",
     "guard",
     "guard_share",
     "holder",
@@ -241,6 +243,8 @@ const CALLED: [&str; 24] = [
     "queue",
     "release",
     "renew",
+    "renew_one",
+    "reserve",
     "revoke",
     "sharing",
     "take_away",

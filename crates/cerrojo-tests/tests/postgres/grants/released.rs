@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     init::INIT_LOCK,
-    site::{Ask, Session, Site, acquire, break_now, prune, release, renew},
+    site::{Ask, Form::Batch, Session, Site, break_now, prune},
 };
 use crate::server::Locks;
 
@@ -51,14 +51,14 @@ async fn all_works(site: &Site) -> Outcome<u64> {
 
 /// Old clients exclude new ones, and keep what they have.
 async fn exclude_each_other(site: &Site, old: &Session) -> Outcome {
-    assert_eq!(old.ask(&renew(&[HELD])).await?, "granted");
+    assert_eq!(old.ask(&Batch.renew(&[HELD])).await?, "granted");
     let locks = site.locks().await?;
     assert_eq!(locks.try_acquire("held").await.unwrap_err().kind(), ErrorKind::Contended);
     let guard = locks.acquire("b").ttl(ttl(60_000)).wait(LONG).await?;
-    assert_eq!(old.ask(&acquire(&[Ask { name: "b", ..CYCLED }])).await?, "held");
+    assert_eq!(old.ask(&Batch.acquire(&[Ask { name: "b", ..CYCLED }])).await?, "held");
     assert_eq!(old.ask(&break_now("b")).await?, "held");
-    assert_eq!(old.ask(&acquire(&[Ask { name: "b", ..CYCLED }])).await?, "granted");
-    assert_eq!(old.ask(&release(&[Ask { name: "b", ..CYCLED }])).await?, "released");
+    assert_eq!(old.ask(&Batch.acquire(&[Ask { name: "b", ..CYCLED }])).await?, "granted");
+    assert_eq!(old.ask(&Batch.release(&[Ask { name: "b", ..CYCLED }])).await?, "released");
     drop(guard);
     Ok(())
 }
@@ -66,8 +66,8 @@ async fn exclude_each_other(site: &Site, old: &Session) -> Outcome {
 async fn cycle(old: Session, ends: CancellationToken) -> Outcome<usize> {
     let mut cycles = 0;
     while !ends.is_cancelled() {
-        assert_eq!(old.until_not_busy(&acquire(&[CYCLED])).await?, "granted");
-        assert_eq!(old.until_not_busy(&release(&[CYCLED])).await?, "released");
+        assert_eq!(old.until_not_busy(&Batch.acquire(&[CYCLED])).await?, "granted");
+        assert_eq!(old.until_not_busy(&Batch.release(&[CYCLED])).await?, "released");
         cycles += 1;
     }
     Ok(cycles)
@@ -78,7 +78,7 @@ pub(crate) async fn a_store_of_the_first_release_is_brought_up_to_date_beside_it
 ) -> Outcome {
     let site = released(&site)?;
     let old = site.client().await?;
-    assert_eq!(old.ask(&acquire(&[HELD])).await?, "granted");
+    assert_eq!(old.ask(&Batch.acquire(&[HELD])).await?, "granted");
     let before = all_works(&site).await?;
     exclude_each_other(&site, &old).await?;
     let locks = site.locks().await?;
@@ -115,7 +115,7 @@ pub(crate) async fn an_init_of_the_first_release_over_a_newer_one_interrupts_nob
     site: Site,
 ) -> Outcome {
     let (locks, old) = (site.locks().await?, site.client().await?);
-    assert_eq!(old.ask(&acquire(&[HELD])).await?, "granted");
+    assert_eq!(old.ask(&Batch.acquire(&[HELD])).await?, "granted");
     let guard = locks.acquire("kept").ttl(ttl(3_000)).await?;
     make(&site)?;
     let before = all_works(&site).await?;
@@ -248,15 +248,15 @@ async fn beside_an_old_client(site: &Site, old: &Session, first: FencedGuard) ->
     assert_eq!(old.ask(&as_its_own).await?, "{gone}");
     assert_eq!(renewed(&locks, &first).await, None);
     first.release().await?;
-    assert_eq!(old.until_not_busy(&acquire(&[Ask { waits: true, ..OLD }])).await?, "held");
+    assert_eq!(old.until_not_busy(&Batch.acquire(&[Ask { waits: true, ..OLD }])).await?, "held");
     second.release().await?;
-    assert_eq!(old.until_not_busy(&acquire(&[OLD])).await?, "granted");
+    assert_eq!(old.until_not_busy(&Batch.acquire(&[OLD])).await?, "granted");
     let others = locks.clone();
     let waiter = tokio::spawn(async move { reader(&others).await });
     until("a waiter", async || Ok(locks.waiters("a").await?.len() == 1)).await?;
-    assert_eq!(old.until_not_busy(&release(&[OLD])).await?, "released");
+    assert_eq!(old.until_not_busy(&Batch.release(&[OLD])).await?, "released");
     let third = soon("the reader", waiter).await???;
-    assert_eq!(old.until_not_busy(&acquire(&[OLD])).await?, "held");
+    assert_eq!(old.until_not_busy(&Batch.acquire(&[OLD])).await?, "held");
     third.release().await?;
     let (broken, at_expiry) = (reader(&locks).await?, break_now("a").replace("true", "false"));
     assert_eq!(old.until_not_busy(&at_expiry).await?, "held");
@@ -264,7 +264,7 @@ async fn beside_an_old_client(site: &Site, old: &Session, first: FencedGuard) ->
     assert_eq!(renewed(&locks, &broken).await, Some(ErrorKind::Lost));
     assert_eq!(renewed(&locks, &later).await, None);
     assert_eq!(old.until_not_busy(&break_now("a")).await?, "held");
-    assert_eq!(old.until_not_busy(&acquire(&[OLD])).await?, "granted");
+    assert_eq!(old.until_not_busy(&Batch.acquire(&[OLD])).await?, "granted");
     assert_eq!(renewed(&locks, &later).await, Some(ErrorKind::Lost));
     assert_eq!(locks.holders("a").await?.len(), 1);
     Ok(())
@@ -296,7 +296,7 @@ pub(crate) async fn each_share_has_its_own_ttl_again_after_a_promotion(site: Sit
          UPDATE \"cerrojo\".\"lock_life\" SET life = '00000000 0'"
     );
     session.ask(&promoted).await?;
-    assert_eq!(session.until_not_busy(&acquire(&[OLD])).await?, "held");
+    assert_eq!(session.until_not_busy(&Batch.acquire(&[OLD])).await?, "held");
     assert_eq!(kind(locks.try_acquire("a").permits(1, 2).await), Some(ErrorKind::Contended));
     let holders = locks.holders("a").await?;
     let left: Vec<_> = holders.iter().filter_map(|holder| holder.ends_in).collect();
@@ -314,7 +314,7 @@ pub(crate) async fn pruning_removes_the_shares_of_groups_that_are_over(site: Sit
         "UPDATE \"cerrojo\".\"lock\" SET expires_at = now() WHERE name IN ('a', 'expired');
         DELETE FROM \"cerrojo\".\"lock\" WHERE name = 'without_row'";
     session.ask(ending).await?;
-    assert_eq!(session.ask(&acquire(&[OLD])).await?, "granted");
+    assert_eq!(session.ask(&Batch.acquire(&[OLD])).await?, "granted");
     assert_eq!(session.number(SHARES).await?, 4);
     locks.prune().await?;
     assert_eq!(session.ask("SELECT name FROM \"cerrojo\".\"lock_share\"").await?, "live");

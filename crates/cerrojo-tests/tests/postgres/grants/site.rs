@@ -70,7 +70,7 @@ impl Site {
     pub(crate) async fn until_asked(&self, function: &str) -> Outcome {
         let session = self.session().await?;
         let look = format!(
-            "SELECT count(*) FROM pg_stat_activity WHERE usename = '{ROLE}' AND query LIKE '%{}\\_{function}\"%'",
+            "SELECT count(*) FROM pg_stat_activity WHERE usename = '{ROLE}' AND query LIKE '%{}\\_{function}%'",
             self.table
         );
         until(function, async || Ok(session.number(&look).await? > 0)).await
@@ -204,51 +204,89 @@ impl Session {
     }
 }
 
-/// One line for each: the outcome, in the order of the requests.
+/// One line for each: the outcome, in the order of the requests. As in the library, a request that is alone has its own function.
 pub(crate) fn acquire(asks: &[Ask]) -> String {
-    let channel = |ask: &Ask| if ask.waits { "''" } else { "NULL" };
-    let columns = [
-        array(asks, "text", |ask| format!("'{}'", ask.name)),
-        array(asks, "uuid", |ask| uuid(ask.owner)),
-        array(asks, "bigint", |ask| ask.ttl_ms.to_string()),
-        array(asks, "text", |_| "''".to_owned()),
-        array(asks, "text", |ask| channel(ask).to_owned()),
-        array(asks, "bigint", |_| "1".to_owned()),
-        "'\"cerrojo\".\"lock\"'::regclass::oid::bigint".to_owned(),
-        i64::MAX.to_string(),
-        PATIENCE_MS.to_owned(),
-    ];
-    outcomes("acquire", &columns)
+    Form::of(asks).acquire(asks)
 }
 
 pub(crate) fn renew(asks: &[Ask]) -> String {
-    let columns = [
-        array(asks, "text", |ask| format!("'{}'", ask.name)),
-        array(asks, "uuid", |ask| uuid(ask.owner)),
-        array(asks, "bigint", |ask| ask.ttl_ms.to_string()),
-        PATIENCE_MS.to_owned(),
-    ];
-    outcomes("renew", &columns)
+    Form::of(asks).renew(asks)
 }
 
 pub(crate) fn release(asks: &[Ask]) -> String {
-    let columns = [
-        array(asks, "text", |ask| format!("'{}'", ask.name)),
-        array(asks, "uuid", |ask| uuid(ask.owner)),
-        PATIENCE_MS.to_owned(),
-    ];
-    outcomes("release", &columns)
+    Form::of(asks).release(asks)
 }
 
 /// As for an owner that several processes share: it names an end that no lease has, so only its place in the queue goes.
 pub(crate) fn leave(asks: &[Ask]) -> String {
-    let columns = [
-        array(asks, "text", |ask| format!("'{}'", ask.name)),
-        array(asks, "uuid", |ask| uuid(ask.owner)),
-        array(asks, "bigint", |_| "0".to_owned()),
-        PATIENCE_MS.to_owned(),
-    ];
-    outcomes("give_back", &columns)
+    Form::of(asks).give_back(asks, "0")
+}
+
+/// How requests are sent. Clients of earlier releases always send a batch.
+#[derive(Clone, Copy)]
+pub(crate) enum Form {
+    Single,
+    Batch,
+}
+
+impl Form {
+    fn of(asks: &[Ask]) -> Self {
+        if asks.len() == 1 { Self::Single } else { Self::Batch }
+    }
+
+    pub(crate) fn acquire(self, asks: &[Ask]) -> String {
+        let channel = |ask: &Ask| if ask.waits { "''" } else { "NULL" };
+        let columns = [
+            self.column(asks, "bigint", |ask| ask.ttl_ms.to_string()),
+            self.column(asks, "text", |_| "''".to_owned()),
+            self.column(asks, "text", |ask| channel(ask).to_owned()),
+            self.column(asks, "bigint", |_| "1".to_owned()),
+            "'\"cerrojo\".\"lock\"'::regclass::oid::bigint".to_owned(),
+            i64::MAX.to_string(),
+        ];
+        self.outcomes("acquire", asks, &columns)
+    }
+
+    pub(crate) fn renew(self, asks: &[Ask]) -> String {
+        self.outcomes("renew", asks, &[self.column(asks, "bigint", |ask| ask.ttl_ms.to_string())])
+    }
+
+    pub(crate) fn release(self, asks: &[Ask]) -> String {
+        match self {
+            Self::Single => self.give_back(asks, "NULL"),
+            Self::Batch => self.outcomes("release", asks, &[]),
+        }
+    }
+
+    fn give_back(self, asks: &[Ask], ends: &str) -> String {
+        self.outcomes("give_back", asks, &[self.column(asks, "bigint", |_| ends.to_owned())])
+    }
+
+    fn column(self, asks: &[Ask], kind: &str, value: impl Fn(&Ask) -> String) -> String {
+        let values = asks.iter().map(value).collect::<Vec<_>>().join(", ");
+        match self {
+            Self::Single => values,
+            Self::Batch => format!("ARRAY[{values}]::{kind}[]"),
+        }
+    }
+
+    /// `others` are the arguments between the owners and the patience.
+    fn outcomes(self, function: &str, asks: &[Ask], others: &[String]) -> String {
+        let names = self.column(asks, "text", |ask| format!("'{}'", ask.name));
+        let owners = self.column(asks, "uuid", |ask| uuid(ask.owner));
+        let arguments = [&[names, owners], others, &[PATIENCE_MS.to_owned()]].concat().join(", ");
+        match self {
+            Self::Single => {
+                format!(
+                    "SELECT split_part(\"cerrojo\".\"lock_{function}_one\"({arguments}), ' ', 1)"
+                )
+            }
+            Self::Batch => format!(
+                "SELECT r.outcome FROM \"cerrojo\".\"lock_{function}\"({arguments}) a,
+                 unnest(a.requests, a.outcomes) AS r (request, outcome) ORDER BY r.request"
+            ),
+        }
+    }
 }
 
 pub(crate) fn break_now(name: &str) -> String {
@@ -267,17 +305,4 @@ pub(crate) fn key_share(name: &str) -> String {
 
 pub(crate) fn uuid(owner: Owner) -> String {
     format!("'00000000-0000-0000-0000-{owner:012}'")
-}
-
-fn array(asks: &[Ask], kind: &str, value: impl Fn(&Ask) -> String) -> String {
-    let values: Vec<_> = asks.iter().map(value).collect();
-    format!("ARRAY[{}]::{kind}[]", values.join(", "))
-}
-
-fn outcomes(function: &str, columns: &[String]) -> String {
-    format!(
-        "SELECT r.outcome FROM \"cerrojo\".\"lock_{function}\"({}) a,
-         unnest(a.requests, a.outcomes) AS r (request, outcome) ORDER BY r.request",
-        columns.join(", ")
-    )
 }

@@ -105,7 +105,7 @@ pub(crate) async fn a_thousand_locks_and_a_thousand_waiters_share_three_connecti
     assert_eq!(site.connections().await?, 3);
     drop((holder, waiting));
     site.until_counted().await?;
-    let (asked, statements) = (site.calls("join").await?, site.calls("acquire").await?);
+    let (asked, statements) = (site.calls("join").await?, site.statements("acquire").await?);
     assert!((1_000..=asked_max).contains(&asked), "{asked} of {asked_max}");
     assert!(statements < asked, "{statements} statements for {asked} requests");
     Ok(())
@@ -169,8 +169,11 @@ pub(crate) async fn an_uncontended_cycle_is_two_commits_and_reads_no_queue(site:
     let made = commits(&site, &mut apart).await? - before;
     assert!((1_000..1_000 + COMMITS_BESIDE).contains(&made), "{made} commits");
     assert_eq!(of_table(&apart, SCANS, "_waiter").await?, scans, "the queue was read");
-    let calls = [("acquire", 500), ("give_back", 500), ("renew", 0)];
-    for (function, expected) in calls.into_iter().chain(QUEUE_FUNCTIONS.map(|name| (name, 0))) {
+    let calls = [("acquire_one", 500), ("give_back_one", 500)];
+    let unused = ["acquire", "give_back", "renew", "renew_one", "reserve"]
+        .into_iter()
+        .chain(QUEUE_FUNCTIONS);
+    for (function, expected) in calls.into_iter().chain(unused.map(|name| (name, 0))) {
         assert_eq!(apart.calls(function).await?, expected, "{function}");
     }
     let cold = of_table(&apart, "n_tup_upd - n_tup_hot_upd", "").await?;
@@ -179,7 +182,7 @@ pub(crate) async fn an_uncontended_cycle_is_two_commits_and_reads_no_queue(site:
 }
 
 /// The functions by which the queue is kept.
-const QUEUE_FUNCTIONS: [&str; 3] = ["join", "hand_over", "tell"];
+const QUEUE_FUNCTIONS: [&str; 3] = ["join", "grant_next", "tell"];
 
 // Proves: bounded-cost
 pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
@@ -200,10 +203,11 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     for function in QUEUE_FUNCTIONS {
         assert!(site.calls(function).await? >= 20, "{function}");
     }
-    let (releases, hand_overs) = (site.calls("give_back").await?, site.calls("hand_over").await?);
+    let (releases, hand_overs) =
+        (site.statements("give_back").await?, site.calls("grant_next").await?);
     assert_eq!(hand_overs, 20);
     // Whoever has waited for about a third of the TTL may renew at once. A release that crosses a renewal is sent again.
-    let renewals = site.calls("renew").await?;
+    let renewals = site.statements("renew").await?;
     assert!(
         releases - renewals.min(late) < 25,
         "{releases} statements for 20 hand-offs, {renewals} renewals, {late} late waiters"
@@ -245,7 +249,7 @@ pub(crate) async fn sixty_four_tasks_make_few_transactions(site: Site) -> Outcom
     drop(locks);
     site.until_counted().await?;
     for function in ["acquire", "give_back"] {
-        let (calls, requests) = (site.calls(function).await?, 64 * 25);
+        let (calls, requests) = (site.statements(function).await?, 64 * 25);
         assert!(calls > 0 && calls < requests / 4, "{function}: {calls} for {requests} requests");
     }
     Ok(())

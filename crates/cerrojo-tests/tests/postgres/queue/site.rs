@@ -106,6 +106,11 @@ impl Site {
         .await
     }
 
+    /// The calls of a function for batches, and of its twin for a request that is alone.
+    pub(crate) async fn statements(&self, function: &str) -> Outcome<i64> {
+        Ok(self.calls(function).await? + self.calls(&format!("{function}_one")).await?)
+    }
+
     /// Waits until the connections of its stores have ended, and the statistics have all that they did.
     pub(crate) async fn until_counted(&self) -> Outcome {
         until("no connection", async || Ok(self.connections().await? == 0)).await?;

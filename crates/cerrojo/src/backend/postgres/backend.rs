@@ -9,12 +9,12 @@ use super::{
     lease::PostgresLease,
 };
 use crate::{
-    Activity, FencedGrant, LockName, OwnerId, Result, Share, Ttl,
+    Activity, ErrorKind, LockName, OwnerId, Result, Share, Ttl,
     clock::{self, Instant},
     net::error::{At, StoreError},
     runtime::backoff::Backoff,
     spi::{
-        Acquired, Backend, Refusal, Request, other_total,
+        Acquired, Backend, Lease, Refusal, Request, other_total,
         terms::{Terms, lost_unless},
         waiters::{HandOver, Waiter},
     },
@@ -149,7 +149,7 @@ impl Postgres {
                 false => listener.ask_again_in(held.ask_again_in()),
             });
             match waiter.next(request, asked).await {
-                Some(Some(hand_over)) => match self.handed_over(request, hand_over)? {
+                Some(Some(hand_over)) => match self.handed_over(request, hand_over).await? {
                     Some(lease) => return Ok(Acquired::Granted(lease)),
                     None => waiter.reset(),
                 },
@@ -196,7 +196,8 @@ impl Postgres {
     ) -> Result<(Instant, Answer)> {
         let asked = Instant::now();
         let (ttl, identity) = (request.ttl(), Arc::clone(request.identity()));
-        let operation = Operation::Acquire { ttl, identity, channel, asked };
+        let successors = request.successors();
+        let operation = Operation::Acquire { ttl, identity, channel, asked, successors };
         let whose = Whose::of(request);
         let answer = self.ask(whose, operation).await;
         let answer = match answer.map_err(|it| it.with_deadline(asked + self.inner.call_limit))? {
@@ -226,21 +227,34 @@ impl Postgres {
     }
 
     fn lease(&self, terms: Terms, granted: Granted) -> Result<PostgresLease> {
-        let Granted { number, ends_us, share } = granted;
-        let terms = Terms { share, ..terms };
-        let grant = FencedGrant { number, store: self.inner.store()? };
-        Ok(PostgresLease { store: Arc::clone(&self.inner), terms, grant, ends_us })
+        Ok(PostgresLease::new(Arc::clone(&self.inner), self.inner.store()?, terms, granted))
     }
 
-    /// `None`: the notification is incomplete. The waiter then asks the store.
-    fn handed_over(&self, request: &Request, hand_over: HandOver) -> Result<Option<PostgresLease>> {
-        let Some(number) = hand_over.number.and_then(NonZeroU64::new) else {
+    /// The lease of a hand-over, with its whole TTL. One that has less may not be durable until it is renewed: see `lock_grant_next`.
+    ///
+    /// `None`: the waiter asks the store. It does so if the notification is incomplete or the lease is gone. It also does so if it has
+    /// successors, because its acquire then renews the lease and reserves their tokens.
+    async fn handed_over(
+        &self,
+        request: &Request,
+        hand_over: HandOver,
+    ) -> Result<Option<PostgresLease>> {
+        let (Some(number), 0) = (hand_over.number.and_then(NonZeroU64::new), request.successors())
+        else {
             return Ok(None);
         };
         let length_us = i64::try_from(hand_over.ttl.as_micros()).unwrap_or(i64::MAX);
         let ends_us = self.inner.workers.reports_ends().then_some(-length_us);
-        self.lease(hand_over.terms(request), Granted { number, ends_us, share: request.share() })
-            .map(Some)
+        let granted = Granted { number, ends_us, share: request.share(), reserved: 0 };
+        let mut lease = self.lease(hand_over.terms(request), granted)?;
+        if !lease.is_provisional() {
+            return Ok(Some(lease));
+        }
+        // Boxed, to keep the future of each waiter small.
+        match Box::pin(lease.renew()).await {
+            Err(error) if error.kind() == ErrorKind::Lost => Ok(None),
+            renewed => renewed.map(|()| Some(lease)),
+        }
     }
 
     /// A request that was under way may have queued the waiter again, or may have been granted.

@@ -1,15 +1,9 @@
 //! Turns a batch of calls into one statement, and the server's rows into answers.
 //!
-//! The statement calls an SQL function with one array for each column of the batch. An acquire continues in `lock_acquire`, in
-//! `sql/acquire.sql`.
+//! The statement calls an SQL function with one array for each column of the batch. A call that is alone goes to a twin of that
+//! function, which takes plain values. An acquire continues in `lock_acquire` or `lock_acquire_one`, in `sql/acquire.sql`.
 
-use std::{
-    collections::HashMap,
-    error::Error,
-    fmt::{self, Write},
-    num::NonZeroU64,
-    time::Duration,
-};
+use std::{collections::HashMap, error::Error, fmt, num::NonZeroU64, time::Duration};
 
 use serde::{Deserialize, Deserializer};
 use tokio_postgres::{
@@ -36,6 +30,26 @@ pub(crate) struct Call {
     pub(crate) operation: Operation,
 }
 
+impl Call {
+    pub(crate) fn function(&self) -> Function {
+        match self.operation {
+            _ if !self.share.is_exclusive() => Function::Sharing,
+            Operation::Downgrade => Function::Sharing,
+            Operation::Acquire { .. } => Function::Acquire,
+            Operation::Renew { .. } => Function::Renew,
+            Operation::Release { ends_us: Some(_) } => Function::GiveBack,
+            Operation::Release { ends_us: None } => Function::Release,
+        }
+    }
+
+    fn successors(&self) -> u8 {
+        match self.operation {
+            Operation::Acquire { successors, .. } => successors,
+            _ => 0,
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Operation {
     Acquire {
@@ -44,6 +58,8 @@ pub(crate) enum Operation {
         /// The waiter's notification channel; empty if it polls. `None`: the request does not wait.
         channel: Option<String>,
         asked: Instant,
+        /// How many tokens to reserve for passing.
+        successors: u8,
     },
     Renew {
         ttl: Ttl,
@@ -80,6 +96,8 @@ pub(crate) struct Granted {
     /// not reported, as by a store of the first release.
     pub(crate) ends_us: Option<i64>,
     pub(crate) share: Share,
+    /// No later grant of the name has one of this many numbers after `number`.
+    pub(crate) reserved: u8,
 }
 
 /// Sends the batches of one connection.
@@ -89,16 +107,35 @@ pub(crate) struct BatchSender {
     table: i64,
     /// The server's clock, as its latest answer has shown it.
     clock: ServerClock,
-    /// The statements in use, by [`Batch::functions`].
-    statements: HashMap<u8, CachedStatement>,
+    /// See [`StoreInfo::has_single_calls`].
+    has_single_calls: bool,
+    statements: HashMap<Shape, CachedStatement>,
 }
 
 impl BatchSender {
     pub(crate) fn new(names: Names, info: &StoreInfo) -> Self {
-        Self { names, table: info.table, clock: info.clock, statements: HashMap::new() }
+        let StoreInfo { table, clock, has_single_calls, .. } = *info;
+        Self { names, table, clock, has_single_calls, statements: HashMap::new() }
     }
 
-    /// Runs the calls in one round trip and one commit. Returns one answer for each call, in their order.
+    /// Whether these calls gain from waiting for their row at the first attempt. In a hand-over, the last holder's next acquire and
+    /// the new holder's renewal come at the same moment. An acquire that does not wait only reads the row of a held lock.
+    pub(crate) fn gains_from_row_wait(&self, calls: &[Call]) -> bool {
+        let is_try =
+            |call: &Call| matches!(call.operation, Operation::Acquire { channel: None, .. });
+        self.shape(calls).is_single && !calls.iter().any(is_try)
+    }
+
+    fn shape(&self, calls: &[Call]) -> Shape {
+        let function = calls.first().map_or(Function::Acquire, Call::function);
+        Shape {
+            function,
+            is_single: self.has_single_calls && calls.len() == 1 && function.has_twin(),
+            reserves: self.has_single_calls && calls.iter().any(|call| call.successors() > 0),
+        }
+    }
+
+    /// Runs calls of one [`Function`] in one round trip and one commit. Returns one answer for each call, in their order.
     ///
     /// The server gets the deadline `until` in its own clock, and grants nothing after it. Otherwise a delayed acquire could arrive
     /// after its own release, and block the lock for a TTL. A tombstone for each owner would cost a write and a clean-up.
@@ -109,15 +146,21 @@ impl BatchSender {
         until: Instant,
         row_wait: Duration,
     ) -> Result<Vec<Answer>, PgError> {
-        let options = BatchOptions { table: self.table, until_us: self.clock.at(until), row_wait };
-        let batch = Batch::of(calls, &options);
-        let statement = self.statements.entry(batch.functions());
+        let row_wait_ms = i64::try_from(row_wait.as_millis()).unwrap_or(0);
+        let batch =
+            Batch::of(self.shape(calls), calls, [self.table, self.clock.at(until), row_wait_ms]);
+        let statement = self.statements.entry(batch.shape);
         let statement =
-            statement.or_insert_with(|| CachedStatement::new(batch.statement(&self.names)));
+            statement.or_insert_with(|| CachedStatement::new(batch.shape.statement(&self.names)));
         match connection.query_cached(until, statement, &batch.parameters()).await {
             Ok(rows) => {
-                self.clock = Batch::clock(&rows, Instant::now()).unwrap_or(self.clock);
-                batch.answers(&rows)
+                let row = rows.first().ok_or_else(|| wrong("nothing"))?;
+                let (clock_us, answers) =
+                    if batch.shape.is_single { read_single(row)? } else { read_batch(row)? };
+                if let Some(micros) = clock_us {
+                    self.clock = ServerClock { read_at: Instant::now(), micros };
+                }
+                batch.in_order(calls, answers, batch.reserved(row)?)
             }
             Err(error) if error.is_lock_timeout() => Ok(vec![Answer::Busy; calls.len()]),
             Err(error) => Err(error),
@@ -125,141 +168,167 @@ impl BatchSender {
     }
 }
 
-/// The functions, in the order in which a statement runs them.
-const FUNCTIONS: [Function; 5] = [
-    Function { name: "acquire", arrays: 6, numbers: 3 },
-    Function { name: "renew", arrays: 3, numbers: 1 },
-    Function { name: "give_back", arrays: 3, numbers: 1 },
-    Function { name: "release", arrays: 2, numbers: 1 },
-    Function { name: "sharing", arrays: 7, numbers: 3 },
-];
-
-/// An SQL function. Its arguments are the first `arrays` of [`Columns::arrays`], and the last `numbers` of the batch's numbers.
-#[derive(Clone, Copy)]
-struct Function {
-    name: &'static str,
-    arrays: usize,
-    numbers: usize,
+/// An SQL function that serves calls. The names for releases are the reverse of the SPI's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Function {
+    Acquire,
+    Renew,
+    /// Releases a lease only if it has the end that the call names.
+    GiveBack,
+    /// Releases whatever the owner holds or waits for.
+    Release,
+    Sharing,
 }
 
-/// The calls of one statement, sorted by SQL function. Only calls about shares may have a name in common.
+impl Function {
+    /// Its name, how many of the first [`Columns::parameters`] it takes, and how many of the last [`Batch::numbers`].
+    fn signature(self) -> (&'static str, usize, usize) {
+        match self {
+            Self::Acquire => ("acquire", 6, 3),
+            Self::Renew => ("renew", 3, 1),
+            Self::GiveBack => ("give_back", 3, 1),
+            Self::Release => ("release", 2, 1),
+            Self::Sharing => ("sharing", 7, 3),
+        }
+    }
+
+    fn has_twin(self) -> bool {
+        matches!(self, Self::Acquire | Self::Renew | Self::GiveBack)
+    }
+}
+
+/// All that the text of a statement depends on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Shape {
+    function: Function,
+    /// Whether it calls the function's twin for one request.
+    is_single: bool,
+    /// Whether it reserves tokens after a grant. Their number is the last parameter.
+    reserves: bool,
+}
+
+impl Shape {
+    /// For acquires: `SELECT * FROM "cerrojo"."lock_acquire"($1, $2::uuid[], ...)`.
+    fn statement(self, names: &Names) -> String {
+        let (name, columns, numbers) = self.function.signature();
+        let last = columns + numbers;
+        let others: Vec<_> = (3..=last).map(|number| format!("${number}")).collect();
+        let others = others.join(", ");
+        // Owners are sent as text.
+        let (call, is_granted) = match self.is_single {
+            true => (
+                format!(r#""lock_{name}_one"($1, $2::uuid, {others})"#),
+                "pg_catalog.starts_with(answer, 'granted')",
+            ),
+            false => (
+                format!(r#""lock_{name}"($1, $2::uuid[], {others})"#),
+                "'granted' = ANY (outcomes)",
+            ),
+        };
+        names.fill_in(&match self {
+            Self { reserves: true, .. } => format!(
+                r#"SELECT *, CASE WHEN {is_granted} THEN "cerrojo"."lock_reserve"(${}) ELSE 0 END AS reserved FROM "cerrojo".{call} answer"#,
+                last + 1
+            ),
+            Self { is_single: true, .. } => format!(r#"SELECT "cerrojo".{call} AS answer"#),
+            Self { .. } => format!(r#"SELECT * FROM "cerrojo".{call}"#),
+        })
+    }
+}
+
+/// The calls of one statement. Only calls about shares may have a name in common.
 struct Batch {
-    columns: [Columns; 5],
-    size: usize,
+    shape: Shape,
+    columns: Columns,
+    /// The lock table's OID, the deadline by the server's clock, and how many ms a request that is alone waits for its row.
     numbers: [i64; 3],
-}
-
-/// The parameters of a whole batch.
-struct BatchOptions {
-    /// The lock table's OID. A table that was created anew is another store, and refuses the batch.
-    table: i64,
-    /// Until when grants may be made, by the server's clock.
-    until_us: i64,
-    /// How long a request that is alone waits for its row.
-    row_wait: Duration,
+    /// The most successors of any call.
+    successors: i64,
 }
 
 impl Batch {
-    fn of(calls: &[Call], options: &BatchOptions) -> Self {
-        let row_wait_ms = i64::try_from(options.row_wait.as_millis()).unwrap_or(0);
-        let numbers = [options.table, options.until_us, row_wait_ms];
-        let mut batch = Self { columns: Default::default(), size: calls.len(), numbers };
+    fn of(shape: Shape, calls: &[Call], numbers: [i64; 3]) -> Self {
         let mut order: Vec<_> = calls.iter().enumerate().collect();
         // All batches take their names in the same order, so their inserts cannot deadlock.
         order.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
-        let [acquire, renew, give_back, release, sharing] = &mut batch.columns;
+        let mut columns = Columns::default();
         for (index, call) in order {
-            match (&call.operation, call.share.is_exclusive()) {
-                (Operation::Downgrade, _) | (_, false) => sharing.add_sharing(index, call),
-                (Operation::Acquire { .. }, _) => acquire.add(index, call),
-                (Operation::Renew { .. }, _) => renew.add(index, call),
-                // The stored names are the reverse of the SPI's: `lock_give_back` checks the lease's end, and `lock_release` does not.
-                (Operation::Release { ends_us: Some(_) }, _) => give_back.add(index, call),
-                (Operation::Release { ends_us: None }, _) => release.add(index, call),
+            match shape.function {
+                Function::Sharing => columns.add_sharing(index, call),
+                _ => columns.add(index, call),
             }
         }
-        batch
-    }
-
-    fn used(&self) -> impl Iterator<Item = (usize, Function, &Columns)> {
-        let all = FUNCTIONS.into_iter().zip(&self.columns).enumerate();
-        all.filter(|(_, (_, columns))| !columns.indexes.is_empty()).map(|(at, (f, c))| (at, f, c))
-    }
-
-    /// The SQL functions that the batch calls, as a bit set. Batches with equal sets have the same statement.
-    fn functions(&self) -> u8 {
-        self.used().fold(0, |set, (at, ..)| set | (1 << at))
-    }
-
-    /// For acquires: `SELECT 0 AS function, * FROM "cerrojo"."lock_acquire"($1, $2::uuid[], ...)`.
-    fn statement(&self, names: &Names) -> String {
-        let mut text = String::new();
-        let mut next = 1;
-        for (at, Function { name, arrays, numbers }, _) in self.used() {
-            let join = if text.is_empty() { "" } else { " UNION ALL " };
-            // Writing to a text does not fail.
-            let _ =
-                write!(text, "{join}SELECT {at} AS function, * FROM \"cerrojo\".\"lock_{name}\"(");
-            for argument in 0..arrays + numbers {
-                let comma = if argument == 0 { "" } else { ", " };
-                // Owners are sent as text.
-                let cast = if argument == 1 { "::uuid[]" } else { "" };
-                let _ = write!(text, "{comma}${next}{cast}");
-                next += 1;
-            }
-            text.push(')');
-        }
-        names.fill_in(&text)
+        let successors = calls.iter().map(Call::successors).max().map_or(0, i64::from);
+        Self { shape, columns, numbers, successors }
     }
 
     fn parameters(&self) -> Vec<Parameter<'_>> {
-        let mut parameters = Vec::new();
-        for (_, Function { arrays, numbers, .. }, columns) in self.used() {
-            parameters.extend(columns.arrays().into_iter().take(arrays));
-            let unused = self.numbers.len().saturating_sub(numbers);
-            let numbers = self.numbers.iter().skip(unused);
-            parameters.extend(numbers.map(|number| -> Parameter<'_> { (number, Type::INT8) }));
+        let (_, columns, numbers) = self.shape.function.signature();
+        let columns = self.columns.parameters(self.shape.is_single).into_iter().take(columns);
+        let numbers = self.numbers.iter().skip(self.numbers.len().saturating_sub(numbers));
+        let numbers = numbers.chain(self.shape.reserves.then_some(&self.successors));
+        columns.chain(numbers.map(|number| -> Parameter<'_> { (number, Type::INT8) })).collect()
+    }
+
+    fn reserved(&self, row: &Row) -> Result<u8, PgError> {
+        if !self.shape.reserves {
+            return Ok(0);
         }
-        parameters
+        let reserved: i64 = row.try_get("reserved").map_err(PgError::Call)?;
+        u8::try_from(reserved).map_err(|_| wrong("a number of tokens"))
     }
 
-    /// The server's clock during the batch.
-    fn clock(rows: &[Row], read_at: Instant) -> Option<ServerClock> {
-        let micros = rows.last()?.try_get("clock_us").ok()?;
-        Some(ServerClock { read_at, micros })
-    }
-
-    /// One answer for each request, in the order in which they were given.
-    fn answers(&self, rows: &[Row]) -> Result<Vec<Answer>, PgError> {
-        let mut answers = vec![None; self.size];
-        for row in rows {
-            let function: i32 = row.try_get("function").map_err(PgError::Call)?;
-            let columns = usize::try_from(function).ok().and_then(|at| self.columns.get(at));
-            for (at, answer) in read_answers(row)? {
-                let index = columns.and_then(|columns| columns.indexes.get(at));
-                if let Some(slot) = index.and_then(|index| answers.get_mut(*index)) {
-                    *slot = Some(answer);
-                }
+    /// One answer for each call, in the order in which they were given. Each grant gets its part of the reserved tokens.
+    fn in_order(
+        &self,
+        calls: &[Call],
+        read: Answers,
+        reserved: u8,
+    ) -> Result<Vec<Answer>, PgError> {
+        let mut answers = vec![None; calls.len()];
+        for (at, answer) in read {
+            if let Some(slot) =
+                self.columns.indexes.get(at).and_then(|index| answers.get_mut(*index))
+            {
+                *slot = Some(answer);
             }
         }
-        let all: Option<Vec<_>> = answers.into_iter().collect();
-        all.ok_or_else(|| CallError::Answer("fewer results than requests".to_owned()).into())
+        let answers = answers.into_iter().zip(calls).map(|(answer, call)| match answer {
+            Some(Answer::Granted(granted)) => Ok(Answer::Granted(Granted {
+                reserved: reserved.min(call.successors()),
+                ..granted
+            })),
+            answer => answer.ok_or_else(|| wrong("fewer results than requests")),
+        });
+        answers.collect()
     }
 }
 
-/// Reads one row of arrays. Each answer comes with the index of its request.
-fn read_answers(row: &Row) -> Result<Vec<(usize, Answer)>, PgError> {
+/// Each answer with the index of its request in the statement.
+type Answers = Vec<(usize, Answer)>;
+
+/// Reads the server's clock and the answer from a line such as `granted CLOCK_US TOKEN HELD`: see `sql/tables.sql`.
+fn read_single(row: &Row) -> Result<(Option<i64>, Answers), PgError> {
+    let line: &str = row.try_get("answer").map_err(PgError::Call)?;
+    let mut words = line.splitn(4, ' ');
+    let outcome = words.next().unwrap_or_default();
+    let mut number = || words.next().and_then(|word| word.parse().ok());
+    let (clock_us, token) = (number(), number());
+    Ok((clock_us, vec![(0, read_answer(outcome, token, words.next())?)]))
+}
+
+/// Reads the server's clock and the answers from a row of arrays.
+fn read_batch(row: &Row) -> Result<(Option<i64>, Answers), PgError> {
     let requests: Vec<i64> = row.try_get("requests").map_err(PgError::Call)?;
     let outcomes: Vec<String> = row.try_get("outcomes").map_err(PgError::Call)?;
     let tokens: Vec<Option<i64>> = row.try_get("tokens").map_err(PgError::Call)?;
     let held: Vec<Option<String>> = row.try_get("held").map_err(PgError::Call)?;
     let columns = requests.into_iter().zip(outcomes).zip(tokens.into_iter().zip(held));
-    columns
-        .map(|((request, outcome), (token, held))| {
-            let index = usize::try_from(request - 1).map_err(|_| wrong("a request"))?;
-            Ok((index, read_answer(&outcome, token, held.as_deref())?))
-        })
-        .collect()
+    let answers = columns.map(|((request, outcome), (token, held))| {
+        let index = usize::try_from(request - 1).map_err(|_| wrong("a request"))?;
+        Ok((index, read_answer(&outcome, token, held.as_deref())?))
+    });
+    Ok((row.try_get("clock_us").ok(), answers.collect::<Result<_, PgError>>()?))
 }
 
 pub(crate) fn read_answer(
@@ -270,7 +339,8 @@ pub(crate) fn read_answer(
     Ok(match (outcome, held) {
         ("granted", ends) => {
             let (ends, share) = with_share(ends.unwrap_or_default(), ' ')?;
-            Answer::Granted(Granted { number: number(token)?, ends_us: ends.parse().ok(), share })
+            let (number, ends_us) = (number(token)?, ends.parse().ok());
+            Answer::Granted(Granted { number, ends_us, share, reserved: 0 })
         }
         ("total", _) => {
             let total = token.and_then(|total| u32::try_from(total).ok());
@@ -299,7 +369,7 @@ struct Columns {
     /// The index of each request in the batch.
     indexes: Vec<usize>,
     names: Vec<String>,
-    owners: Owners,
+    owners: Vec<Owner>,
     /// TTLs in ms; for releases, ends in µs.
     times: Vec<Option<i64>>,
     identities: Vec<String>,
@@ -312,12 +382,12 @@ impl Columns {
     fn add(&mut self, index: usize, call: &Call) {
         self.indexes.push(index);
         self.names.push(call.name.as_str().to_owned());
-        self.owners.0.push(call.owner.to_hex());
+        self.owners.push(Owner(call.owner.to_hex()));
         match &call.operation {
             Operation::Release { ends_us } => self.times.push(*ends_us),
             Operation::Downgrade => self.times.push(None),
             Operation::Renew { ttl } => self.times.push(Some(millis(*ttl))),
-            Operation::Acquire { ttl, identity, channel, asked } => {
+            Operation::Acquire { ttl, identity, channel, asked, .. } => {
                 self.times.push(Some(millis(*ttl)));
                 self.identities.push(note::to_array(identity));
                 self.channels.push(channel.clone());
@@ -340,16 +410,31 @@ impl Columns {
         self.asked.resize(self.verbs.len(), 0);
     }
 
-    fn arrays(&self) -> [Parameter<'_>; 7] {
+    fn parameters(&self, is_single: bool) -> [Parameter<'_>; 7] {
+        const TEXT: [Type; 2] = [Type::TEXT, Type::TEXT_ARRAY];
+        const NUMBER: [Type; 2] = [Type::INT8, Type::INT8_ARRAY];
         [
-            (&self.names, Type::TEXT_ARRAY),
-            (&self.owners, Type::TEXT_ARRAY),
-            (&self.times, Type::INT8_ARRAY),
-            (&self.identities, Type::TEXT_ARRAY),
-            (&self.channels, Type::TEXT_ARRAY),
-            (&self.asked, Type::INT8_ARRAY),
-            (&self.verbs, Type::TEXT_ARRAY),
+            parameter(&self.names, TEXT, is_single),
+            parameter(&self.owners, TEXT, is_single),
+            parameter(&self.times, NUMBER, is_single),
+            parameter(&self.identities, TEXT, is_single),
+            parameter(&self.channels, TEXT, is_single),
+            parameter(&self.asked, NUMBER, is_single),
+            parameter(&self.verbs, TEXT, is_single),
         ]
+    }
+}
+
+/// A column as an array, or its only value.
+#[allow(clippy::ptr_arg, reason = "a slice cannot become a `dyn ToSql`")]
+fn parameter<T: ToSql + Sync>(
+    column: &Vec<T>,
+    [one, array]: [Type; 2],
+    is_single: bool,
+) -> Parameter<'_> {
+    match column.first() {
+        Some(value) if is_single => (value, one),
+        _ => (column, array),
     }
 }
 
@@ -357,17 +442,16 @@ fn millis(ttl: Ttl) -> i64 {
     i64::try_from(ttl.get().as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Hides the owner ids: the driver logs the parameters of prepared statements.
-#[derive(Default)]
-struct Owners(Vec<String>);
+/// Hides an owner id: the driver logs the parameters of prepared statements.
+struct Owner(String);
 
-impl fmt::Debug for Owners {
+impl fmt::Debug for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} owners", self.0.len())
+        f.write_str("an owner")
     }
 }
 
-impl ToSql for Owners {
+impl ToSql for Owner {
     fn to_sql(
         &self,
         kind: &Type,
@@ -377,7 +461,7 @@ impl ToSql for Owners {
     }
 
     fn accepts(kind: &Type) -> bool {
-        <Vec<String> as ToSql>::accepts(kind)
+        <String as ToSql>::accepts(kind)
     }
 
     to_sql_checked!();
@@ -487,37 +571,25 @@ mod tests {
     use super::*;
     use crate::Identity;
 
-    fn call(name: &str, operation: Operation) -> Call {
-        Call {
+    #[test]
+    fn names_are_sent_in_order() {
+        let calls = [("c", 5), ("a", 6), ("b", 7)].map(|(name, end)| Call {
             name: name.parse().unwrap(),
             owner: OwnerId::random(),
             share: Share::Exclusive,
-            operation,
-        }
-    }
-
-    #[test]
-    fn names_are_in_order_and_functions_are_joined() {
-        let ttl = Ttl::secs(1).unwrap();
-        let release = |ends_us| Operation::Release { ends_us };
-        let calls = [
-            call("c", release(None)),
-            call("b", Operation::Renew { ttl }),
-            call("a", release(None)),
-            call("d", release(Some(7))),
-        ];
-        let batch =
-            Batch::of(&calls, &BatchOptions { table: 0, until_us: 0, row_wait: Duration::ZERO });
+            operation: Operation::Release { ends_us: Some(end) },
+        });
+        let shape = Shape { function: Function::GiveBack, is_single: false, reserves: false };
+        let batch = Batch::of(shape, &calls, [0; 3]);
         assert_eq!(
-            batch.statement(&Names::of("lock")),
-            "SELECT 1 AS function, * FROM \"cerrojo\".\"lock_renew\"($1, $2::uuid[], $3, $4) UNION ALL \
-             SELECT 2 AS function, * FROM \"cerrojo\".\"lock_give_back\"($5, $6::uuid[], $7, $8) UNION ALL \
-             SELECT 3 AS function, * FROM \"cerrojo\".\"lock_release\"($9, $10::uuid[], $11)"
+            shape.statement(&Names::of("lock")),
+            r#"SELECT * FROM "cerrojo"."lock_give_back"($1, $2::uuid[], $3, $4)"#
         );
-        assert_eq!(batch.parameters().len(), 11);
-        assert_eq!(batch.columns[2].times, [Some(7)]);
-        assert_eq!(batch.columns[3].names, ["a", "c"]);
-        assert_eq!(batch.columns[3].indexes, [2, 0]);
+        assert_eq!(batch.parameters().len(), 4);
+        assert_eq!(batch.columns.names, ["a", "b", "c"]);
+        assert_eq!(batch.columns.times, [Some(6), Some(7), Some(5)]);
+        assert_eq!(batch.columns.indexes, [1, 2, 0]);
+        assert!(!format!("{:?}", batch.parameters()).contains(&calls[0].owner.to_hex()));
     }
 
     #[test]

@@ -36,6 +36,12 @@ use crate::{
 /// How long the other servers have to answer once one is there.
 pub(crate) const OTHERS_LIMIT: Duration = Duration::from_secs(1);
 
+const TIMELINE: &str = include_str!("sql/timeline.sql");
+const GREET: &str = include_str!("sql/greet.sql");
+
+/// A connection, and its server's answer to the greeting with the time of its arrival.
+type Greeted = (Connection, Result<(Row, Instant), PgError>);
+
 type Stream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
 
 /// A parameter with its type: a statement need not be prepared for it.
@@ -79,11 +85,11 @@ impl Connection {
         config: &Config,
         others: Duration,
     ) -> Result<(Self, StoreInfo), PgError> {
-        let mut connection = Self::dial(config, others).await?;
+        let greeting = format!("SELECT * FROM ({TIMELINE}) t LEFT JOIN ({GREET}) g ON true");
+        let (connection, greeted) =
+            Self::newest(config, others, &config.names.fill_in(&greeting)).await?;
         let start = Instant::now();
-        let identifying =
-            connection.drive(start + config.dial_limit(), |client| identify(client, &config.names));
-        match identifying.await {
+        match greeted.and_then(|(row, read_at)| identify(&row, read_at, &config.names)) {
             Ok(info) => Ok((connection, info)),
             Err(error) => {
                 close(connection, start).await;
@@ -92,12 +98,18 @@ impl Connection {
         }
     }
 
+    /// Connects to the server, whether it has a lock store or not.
+    pub(crate) async fn dial(config: &Config, others: Duration) -> Result<Self, PgError> {
+        Ok(Self::newest(config, others, TIMELINE).await?.0)
+    }
+
     /// Connects within the time limit. Among several writable servers it takes the one with the newest timeline: the
     /// others are old primaries. After the first success, the rest have `others` to answer.
-    pub(crate) async fn dial(config: &Config, others: Duration) -> Result<Self, PgError> {
+    async fn newest(config: &Config, others: Duration, greeting: &str) -> Result<Greeted, PgError> {
         let tls = config.tls.connector()?;
         let (servers, limit) = (config.servers()?, config.dial_limit());
-        let dials = servers.iter().map(|server| Self::connect(server, config.tls.mode, &tls));
+        let dials =
+            servers.iter().map(|server| Self::connect(server, config.tls.mode, &tls, greeting));
         let mut dials: FuturesUnordered<_> = dials.collect();
         let mut newest = Err(PgError::from(CallError::DialTooSlow(limit)));
         let mut end = Instant::now() + limit;
@@ -110,21 +122,42 @@ impl Connection {
         newest
     }
 
+    /// `greeting` is a query that has the columns of [`TIMELINE`].
     async fn connect(
         server: &tokio_postgres::Config,
         mode: Mode,
         tls: &MakeRustlsConnect,
-    ) -> Result<Self, PgError> {
+        greeting: &str,
+    ) -> Result<Greeted, PgError> {
         let (client, driver) =
             connect_by(server, mode, tls).await.map_err(|error| dial_error(server, error))?;
         let inbox = Inbox { handler: Box::new(|_| {}), is_unconfirmed: false };
         let tls = tls.clone();
         let mut connection =
             Self { client, driver, inbox, tls, timeline: 0, is_direct: false, is_over: false };
-        // The caller sets the time limit.
-        let server_state = connection.drive(Instant::from_nanos(u64::MAX), timeline).await?;
-        (connection.timeline, connection.is_direct) = server_state;
-        Ok(connection)
+        let greeted = match connection.greet(greeting).await {
+            // A server that refuses the greeting may still be the newest. An old primary must not be used in its place.
+            Err(PgError::Dial(error)) if error.as_db_error().is_some() && !connection.is_over => {
+                connection.greet(TIMELINE).await?;
+                Err(PgError::Dial(error))
+            }
+            greeted => Ok((greeted?, Instant::now())),
+        };
+        Ok((connection, greeted))
+    }
+
+    /// Learns the server's timeline, and whether a pooler stands before it. The caller sets the time limit.
+    async fn greet(&mut self, greeting: &str) -> Result<Row, PgError> {
+        // A pooler connects to the server only at the first query, so an error counts as a failure to connect.
+        let greeted = self.drive(Instant::from_nanos(u64::MAX), |client| async move {
+            client.query_typed(greeting, &[]).await.map_err(PgError::Dial)
+        });
+        let row =
+            greeted.await?.pop().ok_or_else(|| CallError::Answer("no timeline".to_owned()))?;
+        let process = row.try_get("process").map_err(PgError::Call)?;
+        self.timeline = row.try_get("timeline").map_err(PgError::Call)?;
+        self.is_direct = pooler::is_key_of(process, &self.client.cancel_token()).await;
+        Ok(row)
     }
 
     /// Runs `work` until `end`. After an error of the connection itself, the connection is unusable.
@@ -282,11 +315,11 @@ async fn connect_by(
 
 /// The newer of two connections, or the later of two failures.
 fn newer(
-    one: Result<Connection, PgError>,
-    other: Result<Connection, PgError>,
-) -> Result<Connection, PgError> {
+    one: Result<Greeted, PgError>,
+    other: Result<Greeted, PgError>,
+) -> Result<Greeted, PgError> {
     match (one, other) {
-        (Ok(one), Ok(other)) if one.timeline < other.timeline => Ok(other),
+        (Ok(one), Ok(other)) if one.0.timeline < other.0.timeline => Ok(other),
         (Ok(one), _) => Ok(one),
         (Err(_), other) => other,
     }
@@ -311,17 +344,6 @@ fn poll_connection(
 /// Whether pg_hba.conf refuses this kind of connection.
 fn is_shut_out(error: &tokio_postgres::Error) -> bool {
     error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
-}
-
-/// The server's WAL timeline (0 for a standby), and whether the connection is direct, without a pooler.
-async fn timeline(client: &Client) -> Result<(i64, bool), PgError> {
-    let statement = include_str!("sql/timeline.sql");
-    // A pooler connects to the server only at the first query, so this error counts as a failure to connect.
-    let rows = client.query_typed(statement, &[] as &[(_, Type)]).await.map_err(PgError::Dial)?;
-    let row = rows.first().ok_or_else(|| CallError::Answer("no timeline".to_owned()))?;
-    let process = row.try_get("process").map_err(PgError::Call)?;
-    let is_direct = pooler::is_key_of(process, &client.cancel_token()).await;
-    Ok((row.try_get("timeline").map_err(PgError::Call)?, is_direct))
 }
 
 /// The use at which a statement is prepared. A client that takes one lock would not gain from it.
@@ -362,15 +384,14 @@ pub(crate) struct StoreInfo {
     pub(crate) names_blockers: bool,
     /// Whether the store has readers and permits. Earlier versions do not.
     pub(crate) has_shares: bool,
+    /// Whether the store has the functions for a call that is alone, and `lock_reserve`. Earlier versions do not.
+    pub(crate) has_single_calls: bool,
 }
 
 /// Refuses a missing store, one of another version or cluster, a standby, and an encoding that would fold names.
-async fn identify(client: &Client, names: &Names) -> Result<StoreInfo, PgError> {
-    let statement = names.fill_in(include_str!("sql/greet.sql"));
-    // A pooler may connect to the server only for this query, so this error counts as a failure to connect.
-    let rows = client.query_typed(&statement, &[] as &[(_, Type)]).await.map_err(PgError::Dial)?;
-    let row = rows.first().ok_or_else(|| PgError::NoStore(names.shown()))?;
-    let version: i32 = row.try_get("version").map_err(PgError::Call)?;
+fn identify(row: &Row, read_at: Instant, names: &Names) -> Result<StoreInfo, PgError> {
+    let version: Option<i32> = row.try_get("version").map_err(PgError::Call)?;
+    let version = version.ok_or_else(|| PgError::NoStore(names.shown()))?;
     let store: &str = row.try_get("store_id").map_err(PgError::Call)?;
     let is_moved: bool = row.try_get("is_moved").map_err(PgError::Call)?;
     let is_standby: bool = row.try_get("is_standby").map_err(PgError::Call)?;
@@ -394,8 +415,17 @@ async fn identify(client: &Client, names: &Names) -> Result<StoreInfo, PgError> 
     let reports_ends = row.try_get("tells_ends").map_err(PgError::Call)?;
     let names_blockers = row.try_get("names_blockers").map_err(PgError::Call)?;
     let has_shares = row.try_get("has_shares").map_err(PgError::Call)?;
-    let clock = ServerClock { read_at: Instant::now(), micros };
-    Ok(StoreInfo { store, table, clock, reports_ends, names_blockers, has_shares })
+    let has_single_calls = row.try_get("has_single_calls").map_err(PgError::Call)?;
+    let clock = ServerClock { read_at, micros };
+    Ok(StoreInfo {
+        store,
+        table,
+        clock,
+        reports_ends,
+        names_blockers,
+        has_shares,
+        has_single_calls,
+    })
 }
 
 /// The least age of a request that is cancelled. Cancelling a wait for a standby commits locally, and notifies the next

@@ -180,8 +180,9 @@ async fn listen_once(shared: &Arc<ListenerState>) -> Stopped {
         Ok(connection) => connection,
         Err(why) => return Stopped::NotConnected(why),
     };
-    // Each connection has a new channel, because the server may not have noticed the end of the last connection.
-    let channel = format!("cerrojo_{}", OwnerId::random().to_hex());
+    // Each connection has a new channel, because the server may not have noticed the end of the last connection. The prefix
+    // tells `lock_grant_next` that this client renews a provisional lease before it is used.
+    let channel = format!("cerrojo_2_{}", OwnerId::random().to_hex());
     connection.set_handler(handler(shared, channel.clone(), &received));
     let start = Instant::now();
     let end = start + shared.config.call_limit;

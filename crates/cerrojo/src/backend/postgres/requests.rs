@@ -18,7 +18,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio_postgres::Row;
 
 use super::{
-    batch::{Answer, Call, Operation},
+    batch::{Answer, Call, Function},
     error::{CallError, PgError},
 };
 use crate::{
@@ -396,13 +396,12 @@ impl Kind {
         match job {
             Job::Blocking(..) => Self::Blocking,
             Job::Query(..) | Job::Connect(_) => Self::Query,
-            Job::Call(call, _) if !call.share.is_exclusive() => Self::Sharing,
-            Job::Call(call, _) => match call.operation {
-                Operation::Acquire { .. } => Self::Acquire,
-                Operation::Release { ends_us: Some(_) } => Self::Release,
-                Operation::Release { ends_us: None } => Self::Leave,
-                Operation::Renew { .. } => Self::Renewal,
-                Operation::Downgrade => Self::Sharing,
+            Job::Call(call, _) => match call.function() {
+                Function::Acquire => Self::Acquire,
+                Function::GiveBack => Self::Release,
+                Function::Release => Self::Leave,
+                Function::Renew => Self::Renewal,
+                Function::Sharing => Self::Sharing,
             },
         }
     }
@@ -464,7 +463,7 @@ fn to_millis(length: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Share, Ttl};
+    use crate::{Share, Ttl, backend::postgres::batch::Operation};
 
     const RENEWAL: Kind = Kind::Renewal;
     const RELEASE: Kind = Kind::Release;

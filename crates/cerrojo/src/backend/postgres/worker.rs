@@ -184,9 +184,13 @@ impl Worker {
 async fn serve_calls(
     connected: &mut Connected,
     calls: Vec<(Call, Reply<Answer>)>,
-    row_wait: Duration,
+    mut row_wait: Duration,
 ) -> bool {
     let (calls, replies): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
+    // The other connection is idle, so this wait delays no other call.
+    if connected.shared.in_flight.len() == 1 && connected.batches.gains_from_row_wait(&calls) {
+        row_wait = ROW_WAIT;
+    }
     replies.iter().for_each(Reply::note_sent);
     // The earliest deadline applies to the batch, so that no request runs after its own.
     let until = replies.iter().map(|reply| reply.until).min();

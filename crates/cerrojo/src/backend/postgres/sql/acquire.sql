@@ -17,39 +17,16 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_acquire"(
     OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
-    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+    SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
 DECLARE
     answer "cerrojo"."lock_answer";
-    is_alone boolean := cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed';
     is_lasting boolean;
     making_ms text := '50';
-    ignored text;
     ask record;
 BEGIN
     IF table_oid <> '"cerrojo"."lock"'::regclass::oid::bigint THEN
         RAISE EXCEPTION 'these tables are another store than those that were greeted' USING ERRCODE = 'CR006';
-    END IF;
-    -- The usual request has one name, which is free. One statement serves it, without lock_begin, in two thirds of the time.
-    -- It locks the row before it updates it, so the token is taken under that lock.
-    IF is_alone THEN
-        ignored := set_config('lock_timeout', '1000', true);
-        clock_us := extract(epoch FROM clock_timestamp()) * 1000000;
-        UPDATE "cerrojo"."lock" l
-        SET owner = owners[1], token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
-            expires_at = clock_timestamp() + ttls_ms[1] * interval '1 ms', ttl_ms = ttls_ms[1], broken = false,
-            identity = identities[1]
-        WHERE clock_us <= until_us AND l.name = (
-            SELECT f.name FROM "cerrojo"."lock" f
-            WHERE f.name = names[1] AND NOT f.waiting AND (f.owner IS NULL OR f.expires_at <= clock_timestamp())
-                AND EXISTS (SELECT FROM "cerrojo"."lock_life" s WHERE s.one AND s.life = "cerrojo"."lock_life"())
-            FOR UPDATE SKIP LOCKED)
-        RETURNING '{1}'::bigint[], '{granted}'::text[], ARRAY[l.token], ARRAY["cerrojo"."lock_micros"(l.expires_at)::text]
-        INTO requests, outcomes, tokens, held;
-        IF FOUND THEN
-            PERFORM "cerrojo"."lock_end"(true);
-            RETURN;
-        END IF;
     END IF;
     clock_us := "cerrojo"."lock_begin"(names[1], patience_ms);
     IF clock_us > until_us THEN
@@ -57,23 +34,20 @@ BEGIN
         INTO requests, outcomes, tokens, held FROM unnest(names) WITH ORDINALITY AS r (name, request);
         RETURN;
     END IF;
-    -- In a batch, one statement grants all names that are free.
-    IF NOT is_alone THEN
-        WITH free AS (
-            SELECT r.* FROM unnest(names, owners, ttls_ms, identities) WITH ORDINALITY AS r (name, owner, ttl_ms, identity, request)
-            JOIN "cerrojo"."lock" l ON l.name = r.name
-            WHERE NOT l.waiting AND (l.owner IS NULL OR l.expires_at <= clock_timestamp())
-            FOR UPDATE OF l SKIP LOCKED),
-        granted AS (
-            UPDATE "cerrojo"."lock" l
-            SET owner = f.owner, token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
-                expires_at = clock_timestamp() + f.ttl_ms * interval '1 ms', ttl_ms = f.ttl_ms, broken = false,
-                identity = f.identity
-            FROM free f WHERE l.name = f.name
-            RETURNING f.request, l.token, "cerrojo"."lock_micros"(l.expires_at)::text AS ends)
-        SELECT array_agg(g.request), array_agg('granted'::text), array_agg(g.token), array_agg(g.ends)
-        INTO requests, outcomes, tokens, held FROM granted g;
-    END IF;
+    WITH free AS (
+        SELECT r.* FROM unnest(names, owners, ttls_ms, identities) WITH ORDINALITY AS r (name, owner, ttl_ms, identity, request)
+        JOIN "cerrojo"."lock" l ON l.name = r.name
+        WHERE NOT l.waiting AND (l.owner IS NULL OR l.expires_at <= clock_timestamp())
+        FOR UPDATE OF l SKIP LOCKED),
+    granted AS (
+        UPDATE "cerrojo"."lock" l
+        SET owner = f.owner, token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
+            expires_at = clock_timestamp() + f.ttl_ms * interval '1 ms', ttl_ms = f.ttl_ms, broken = false,
+            identity = f.identity
+        FROM free f WHERE l.name = f.name
+        RETURNING f.request, l.token, "cerrojo"."lock_micros"(l.expires_at)::text AS ends)
+    SELECT array_agg(g.request), array_agg('granted'::text), array_agg(g.token), array_agg(g.ends)
+    INTO requests, outcomes, tokens, held FROM granted g;
     IF cardinality(requests) = cardinality(names) THEN
         PERFORM "cerrojo"."lock_end"(true);
         RETURN;
@@ -100,11 +74,73 @@ BEGIN
 END
 $$;
 
+-- lock_acquire for a request that is alone. It answers with a line: see tables.sql.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_acquire_one"(
+    of_name text, by_owner uuid, for_ms bigint, as_identity text, on_channel text, at_asked bigint, table_oid bigint, until_us bigint,
+    patience_ms bigint
+) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+    SET enable_seqscan = off SET enable_bitmapscan = off
+AS $$
+DECLARE
+    clock_us bigint := "cerrojo"."lock_micros"(clock_timestamp());
+    granted text;
+    answer "cerrojo"."lock_answer";
+    ignored text := set_config('lock_timeout', '1000', true);
+BEGIN
+    IF table_oid <> '"cerrojo"."lock"'::regclass::oid::bigint THEN
+        RAISE EXCEPTION 'these tables are another store than those that were greeted' USING ERRCODE = 'CR006';
+    END IF;
+    -- One statement grants a free name. It locks the row before it updates it, so the token is taken under that lock. It finds
+    -- nothing if the row has changed since the statement began.
+    UPDATE "cerrojo"."lock" l
+    SET owner = by_owner, token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
+        expires_at = clock_timestamp() + for_ms * interval '1 ms', ttl_ms = for_ms, broken = false, identity = as_identity
+    WHERE l.ctid = (
+        SELECT f.ctid FROM "cerrojo"."lock" f
+        WHERE f.name = of_name AND NOT f.waiting AND (f.owner IS NULL OR f.expires_at <= clock_timestamp())
+            AND clock_us <= until_us AND current_setting('transaction_isolation') = 'read committed'
+            AND (SELECT s.life FROM "cerrojo"."lock_life" s WHERE s.one) = "cerrojo"."lock_life"()
+        FOR UPDATE SKIP LOCKED)
+    RETURNING concat_ws(' ', 'granted', clock_us, l.token, "cerrojo"."lock_micros"(l.expires_at)) INTO granted;
+    IF FOUND THEN
+        ignored := "cerrojo"."lock_end"(true);
+        RETURN granted;
+    END IF;
+    clock_us := "cerrojo"."lock_begin"(of_name, patience_ms);
+    IF clock_us > until_us THEN
+        RETURN concat_ws(' ', 'late', clock_us);
+    END IF;
+    answer := "cerrojo"."lock_ask"(of_name, by_owner, for_ms, as_identity, on_channel, at_asked, '50');
+    ignored := "cerrojo"."lock_end"(answer.outcome <> 'held');
+    RETURN concat_ws(' ', answer.outcome, clock_us, coalesce(answer.token, 0), answer.held);
+END
+$$;
+
+-- Reserves tokens for passing a lease between the tasks of a client, and returns how many. The client calls it in the statement
+-- of a grant, which has locked the name's row and makes the commit durable. Each later grant of that name then has a token above
+-- the granted one plus this number. So one call serves all grants of a batch. It uses nextval, because setval could undo another
+-- session's step.
+--
+-- It takes the sequence no further than lock_lowest, where a restored server would begin. Otherwise passing could outrun the clock.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_reserve"(wanted bigint, OUT reserved bigint)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET enable_seqscan = on
+AS $$
+DECLARE
+    ignored bigint;
+BEGIN
+    SELECT greatest(0, least(wanted, 63, "cerrojo"."lock_lowest"() - t.last_value)) INTO reserved FROM "cerrojo"."lock_token" t;
+    FOR step IN 1..reserved LOOP
+        ignored := nextval('"cerrojo"."lock_token"');
+    END LOOP;
+END
+$$;
+
 -- Acquires one name that is new, held, busy or awaited. It waits up to `making_ms` for a row that another client is inserting.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_ask"(
     of_name text, by_owner uuid, for_ms bigint, as_identity text, on_channel text, at_asked bigint, making_ms text
 ) RETURNS "cerrojo"."lock_answer"
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql
 AS $$
 DECLARE
     held "cerrojo"."lock";

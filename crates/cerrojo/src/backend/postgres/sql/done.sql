@@ -13,14 +13,15 @@ DECLARE
         "cerrojo"."lock_settle", "cerrojo"."lock_shown", "cerrojo"."lock_earliest", "cerrojo"."lock_own", "cerrojo"."lock_ask",
         "cerrojo"."lock_ends_as", "cerrojo"."lock_leave", "cerrojo"."lock_granted", "cerrojo"."lock_prolong", "cerrojo"."lock_quit",
         "cerrojo"."lock_downgrade", "cerrojo"."lock_dissent", "cerrojo"."lock_enter", "cerrojo"."lock_open", "cerrojo"."lock_seal",
-        "cerrojo"."lock_pin", "cerrojo"."lock_since", "cerrojo"."lock_is_there", "cerrojo"."lock_provisional"';
+        "cerrojo"."lock_pin", "cerrojo"."lock_since", "cerrojo"."lock_is_there", "cerrojo"."lock_provisional", "cerrojo"."lock_lowest", "cerrojo"."lock_grant_next"';
     for_clients constant text := '
         "cerrojo"."lock_about", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_give_back", "cerrojo"."lock_release",
         "cerrojo"."lock_sharing", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_revoke", "cerrojo"."lock_guard",
         "cerrojo"."lock_guard_share", "cerrojo"."lock_leases", "cerrojo"."lock_listing", "cerrojo"."lock_holders", "cerrojo"."lock_holder",
         "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune",
         "cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe",
-        "cerrojo"."lock_job_read", "cerrojo"."lock_job_names", "cerrojo"."lock_job_swap"';
+        "cerrojo"."lock_job_read", "cerrojo"."lock_job_names", "cerrojo"."lock_job_swap",
+        "cerrojo"."lock_acquire_one", "cerrojo"."lock_renew_one", "cerrojo"."lock_give_back_one", "cerrojo"."lock_reserve"';
     store_owner regrole := (SELECT p.proowner FROM pg_catalog.pg_proc p WHERE p.oid = '"cerrojo"."lock_release"'::regproc);
     added text;
     later record;
@@ -53,6 +54,7 @@ BEGIN
             ('"cerrojo"."lock_release"', '"cerrojo"."lock_sharing", "cerrojo"."lock_revoke", "cerrojo"."lock_leases", "cerrojo"."lock_listing"'),
             ('"cerrojo"."lock_release"', '"cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe"'),
             ('"cerrojo"."lock_release"', '"cerrojo"."lock_job_read", "cerrojo"."lock_job_names", "cerrojo"."lock_job_swap"'),
+            ('"cerrojo"."lock_release"', '"cerrojo"."lock_acquire_one", "cerrojo"."lock_renew_one", "cerrojo"."lock_give_back_one", "cerrojo"."lock_reserve"'),
             ('"cerrojo"."lock_guard"', '"cerrojo"."lock_guard_share"')) AS f (earlier, functions),
             pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
         WHERE p.oid = f.earlier::regproc AND a.grantee <> p.proowner

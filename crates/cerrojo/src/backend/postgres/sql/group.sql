@@ -123,7 +123,7 @@ BEGIN
 END
 $$;
 
--- Hands shares to the waiters, up to the first that does not fit. They are provisional, as in lock_hand_over.
+-- Hands shares to the waiters, up to the first that does not fit. They are provisional, as in lock_grant_next.
 --
 -- Bitmap scans are off: share rows are short-lived, and a bitmap scan never marks the index entries of dead rows.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_admit"(held "cerrojo"."lock") RETURNS void
@@ -208,13 +208,7 @@ BEGIN
         is_free := FOUND;
     END IF;
     IF is_free THEN
-        -- An older `init` may have put back a lock_hand_over that knows no shares.
-        IF held.waiting AND "cerrojo"."lock_wish"(("cerrojo"."lock_first"(of_name)).identity) IS NOT NULL THEN
-            PERFORM "cerrojo"."lock_admit"("cerrojo"."lock_new_group"(of_name));
-        ELSE
-            PERFORM "cerrojo"."lock_hand_over"(of_name);
-            PERFORM "cerrojo"."lock_end"(held.waiting);
-        END IF;
+        PERFORM "cerrojo"."lock_end"("cerrojo"."lock_grant_next"(of_name));
     ELSIF is_group AND held.waiting THEN
         PERFORM "cerrojo"."lock_admit"(held);
     ELSIF is_group THEN

@@ -28,22 +28,28 @@ AS $$
         pg_catalog.pg_relation_filepath('"cerrojo"."lock"')) END
 $$;
 
--- Raises the sequence for a new life, so that the next token is above the timeline times 2^44 plus the clock, in steps of 10
--- microseconds since 2025. A server that was started from older data, and does not know what was granted since, so grants greater
--- tokens than that, also on the same timeline. A timeline counts as much as 5.5 years of the clock. lock_next_token adds 2^40 of
--- that, and the sequence holds the rest.
+-- Where the sequence would begin if a new life began now. The next token is then above the timeline times 2^44 plus the clock, in
+-- steps of 10 microseconds since 2025. A server that was started from older data, and does not know what was granted since, so
+-- grants greater tokens than that, also on the same timeline. A timeline counts as much as 5.5 years of the clock. lock_next_token
+-- adds 2^40 of that, and the sequence holds the rest.
 --
 -- So a restarted old primary stays below the new one, unless the new one has run for 5.5 years without a restart. Following the
 -- clock at each grant would let an old copy overtake the new one. More bits for a timeline would take tokens above 2^53, where
 -- not every language reads them exactly. They stay below that up to timeline 490, until the year 2100.
---
--- It is a trigger on "lock_life", because the `init` of an earlier release replaces lock_live, and leaves the trigger.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_lowest"() RETURNS bigint
+LANGUAGE sql VOLATILE
+AS $$
+    SELECT "cerrojo"."lock_timeline"() * ((1::bigint << 44) - (1::bigint << 40)) + greatest(0,
+        (100000 * pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - '2025-01-01 00:00:00+00'::timestamptz))::bigint)
+$$;
+
+-- Raises the sequence for a new life. It is a trigger on "lock_life", because the `init` of an earlier release replaces lock_live,
+-- and leaves the trigger.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_leap"() RETURNS trigger
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    clock bigint := 100000 * extract(epoch FROM clock_timestamp() - '2025-01-01 00:00:00+00'::timestamptz);
-    lowest bigint := "cerrojo"."lock_timeline"() * ((1::bigint << 44) - (1::bigint << 40)) + greatest(clock, 0);
+    lowest bigint := "cerrojo"."lock_lowest"();
 BEGIN
     PERFORM setval('"cerrojo"."lock_token"', lowest) FROM "cerrojo"."lock_token" t WHERE t.last_value < lowest;
     RETURN NULL;

@@ -53,50 +53,28 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_give_back"(
     names text[], owners uuid[], ends bigint[], patience_ms bigint, OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
-    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+    SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
 DECLARE
     own bigint[];
     answer "cerrojo"."lock_answer";
-    is_alone boolean := cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed';
     is_lasting boolean := false;
     is_busy boolean;
-    ignored text;
     ask record;
 BEGIN
-    -- The usual request has one name, for which nobody waits. One statement serves it, without lock_begin.
-    IF is_alone THEN
-        ignored := set_config('lock_timeout', '1000', true);
-        clock_us := extract(epoch FROM clock_timestamp()) * 1000000;
-        UPDATE "cerrojo"."lock" l SET owner = NULL
-        WHERE l.name = (
-            SELECT o.name FROM "cerrojo"."lock" o
-            WHERE o.name = names[1] AND o.owner = owners[1] AND "cerrojo"."lock_ends_as"(o.granted_at, o.expires_at, ends[1]) AND NOT o.waiting
-                AND EXISTS (SELECT FROM "cerrojo"."lock_life" s WHERE s.one AND s.life = "cerrojo"."lock_life"())
-            FOR UPDATE SKIP LOCKED)
-        RETURNING '{1}'::bigint[], ARRAY[CASE WHEN l.expires_at > clock_timestamp() THEN 'released' ELSE 'gone' END],
-            '{NULL}'::bigint[], '{NULL}'::text[]
-        INTO requests, outcomes, tokens, held;
-        IF FOUND THEN
-            PERFORM "cerrojo"."lock_end"(false);
-            RETURN;
-        END IF;
-    END IF;
     clock_us := "cerrojo"."lock_begin"(names[1], patience_ms);
-    -- In a batch, one statement releases all names for which nobody waits.
-    IF NOT is_alone THEN
-        WITH own AS (
-            SELECT r.name, r.request FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
-            JOIN "cerrojo"."lock" l ON l.name = r.name
-            WHERE l.owner = r.owner AND "cerrojo"."lock_ends_as"(l.granted_at, l.expires_at, r.ends) AND NOT l.waiting
-            FOR UPDATE OF l SKIP LOCKED),
-        released AS (
-            UPDATE "cerrojo"."lock" l SET owner = NULL FROM own o WHERE l.name = o.name
-            RETURNING o.request, l.expires_at > clock_timestamp() AS was_live)
-        SELECT array_agg(r.request), array_agg(CASE WHEN r.was_live THEN 'released' ELSE 'gone' END),
-            array_agg(NULL::bigint), array_agg(NULL::text)
-        INTO requests, outcomes, tokens, held FROM released r;
-    END IF;
+    -- One statement releases all names for which nobody waits.
+    WITH own AS (
+        SELECT r.name, r.request FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
+        JOIN "cerrojo"."lock" l ON l.name = r.name
+        WHERE l.owner = r.owner AND "cerrojo"."lock_ends_as"(l.granted_at, l.expires_at, r.ends) AND NOT l.waiting
+        FOR UPDATE OF l SKIP LOCKED),
+    released AS (
+        UPDATE "cerrojo"."lock" l SET owner = NULL FROM own o WHERE l.name = o.name
+        RETURNING o.request, l.expires_at > clock_timestamp() AS was_live)
+    SELECT array_agg(r.request), array_agg(CASE WHEN r.was_live THEN 'released' ELSE 'gone' END),
+        array_agg(NULL::bigint), array_agg(NULL::text)
+    INTO requests, outcomes, tokens, held FROM released r;
     IF cardinality(requests) = cardinality(names) THEN
         PERFORM "cerrojo"."lock_end"(false);
         RETURN;
@@ -127,7 +105,7 @@ BEGIN
         IF is_busy THEN
             answer := ROW('busy', NULL, NULL);
         ELSIF ask.is_own THEN
-            PERFORM "cerrojo"."lock_hand_over"(ask.name);
+            is_lasting := "cerrojo"."lock_grant_next"(ask.name) OR is_lasting;
             answer := ROW(CASE WHEN ask.is_live THEN 'released' ELSE 'gone' END, NULL, NULL);
         ELSIF ask.is_renewed THEN
             answer := "cerrojo"."lock_held"(ask.held, 0);
@@ -147,9 +125,42 @@ BEGIN
         outcomes := outcomes || answer.outcome;
         tokens := tokens || NULL::bigint;
         held := held || answer.held;
-        is_lasting := is_lasting OR ask.is_own;
     END LOOP;
     PERFORM "cerrojo"."lock_end"(is_lasting);
+END
+$$;
+
+-- lock_give_back for a request that is alone. It serves the holder of an unbroken lease, and leaves all others to lock_give_back.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_give_back_one"(of_name text, by_owner uuid, ends bigint, patience_ms bigint) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+    SET enable_seqscan = off SET enable_bitmapscan = off
+AS $$
+DECLARE
+    outcome text;
+    is_awaited boolean;
+    ignored text := set_config('lock_timeout', '1000', true);
+BEGIN
+    LOOP
+        UPDATE "cerrojo"."lock" l SET owner = NULL
+        WHERE l.ctid = (
+            SELECT o.ctid FROM "cerrojo"."lock" o
+            WHERE o.name = of_name AND o.owner = by_owner AND "cerrojo"."lock_ends_as"(o.granted_at, o.expires_at, ends) AND NOT o.broken
+                AND current_setting('transaction_isolation') = 'read committed'
+                AND (SELECT s.life FROM "cerrojo"."lock_life" s WHERE s.one) = "cerrojo"."lock_life"()
+            FOR UPDATE SKIP LOCKED)
+        RETURNING CASE WHEN l.expires_at > clock_timestamp() THEN 'released' ELSE 'gone' END, l.waiting INTO outcome, is_awaited;
+        IF FOUND THEN
+            ignored := "cerrojo"."lock_end"(CASE WHEN is_awaited THEN "cerrojo"."lock_grant_next"(of_name) ELSE false END);
+            RETURN outcome;
+        END IF;
+        -- A waiter that is joining the queue may have the row. Wait for it once.
+        EXIT WHEN patience_ms = 0;
+        ignored := "cerrojo"."lock_begin"(of_name, patience_ms);
+        patience_ms := 0;
+    END LOOP;
+    RETURN (
+        SELECT concat_ws(' ', g.outcomes[1], g.clock_us, 0, g.held[1])
+        FROM "cerrojo"."lock_give_back"(ARRAY[of_name], ARRAY[by_owner], ARRAY[ends], 0) g);
 END
 $$;
 

@@ -43,3 +43,30 @@ BEGIN
     END LOOP;
 END
 $$;
+
+-- lock_renew for a request that is alone, such as the one that confirms a hand-over. It leaves each refusal to lock_renew.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_renew_one"(of_name text, by_owner uuid, for_ms bigint, patience_ms bigint) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+    SET enable_seqscan = off SET enable_bitmapscan = off
+AS $$
+DECLARE
+    clock_us bigint := "cerrojo"."lock_begin"(of_name, patience_ms);
+    granted text;
+    ignored text;
+BEGIN
+    UPDATE "cerrojo"."lock" l
+    SET expires_at = "cerrojo"."lock_later"(l.expires_at, l.ttl_ms, for_ms), ttl_ms = "cerrojo"."lock_longer"(l.expires_at, l.ttl_ms, for_ms)
+    WHERE l.ctid = (
+        SELECT o.ctid FROM "cerrojo"."lock" o
+        WHERE o.name = of_name AND o.owner = by_owner AND NOT o.broken AND o.expires_at > clock_timestamp()
+        FOR NO KEY UPDATE SKIP LOCKED)
+    RETURNING concat_ws(' ', 'granted', clock_us, l.token, "cerrojo"."lock_micros"(l.expires_at)) INTO granted;
+    IF FOUND THEN
+        ignored := "cerrojo"."lock_end"(true);
+        RETURN granted;
+    END IF;
+    RETURN (
+        SELECT concat_ws(' ', r.outcomes[1], r.clock_us, coalesce(r.tokens[1], 0), r.held[1])
+        FROM "cerrojo"."lock_renew"(ARRAY[of_name], ARRAY[by_owner], ARRAY[for_ms], 0) r);
+END
+$$;

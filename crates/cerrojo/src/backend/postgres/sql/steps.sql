@@ -2,10 +2,10 @@
 -- locked the name's row.
 
 -- Starts an operation: checks the isolation level, and runs lock_live if needed (life.sql). Returns the time in microseconds
--- since 1970. The fast paths of lock_acquire and lock_give_back skip it, and check both conditions themselves.
+-- since 1970. The first statements of lock_acquire_one and lock_give_back_one check both conditions themselves.
 --
--- A batch never waits for a row. A single request whose name was busy before may wait for `patience_ms`, and then fails. It waits
--- for sessions that change the row, not for guarded transactions.
+-- A batch never waits for a row. A request that is alone may wait for `patience_ms`, and then fails. It waits for
+-- sessions that change the row, not for guarded transactions.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_begin"(of_name text, patience_ms bigint) RETURNS bigint
 LANGUAGE plpgsql
 AS $$
@@ -26,14 +26,14 @@ BEGIN
     END IF;
     -- Limit lock waits to 1 s. After a longer wait, the client would no longer be waiting for the answer.
     ignored := set_config('lock_timeout', '1000', true);
-    RETURN extract(epoch FROM clock_timestamp()) * 1000000;
+    RETURN "cerrojo"."lock_micros"(clock_timestamp());
 END
 $$;
 
 -- Ends an operation by choosing whether its commit is synchronous. A grant must be durable before it is reported: if a crash lost
 -- it, another client could get the same lock and token. Two changes may commit asynchronously. A lost place in the queue is
--- recreated by the waiter's next request. A lost release without waiters only leaves the lock held until its TTL ends. A
--- transaction with several operations is durable if any of them needs it.
+-- recreated by the waiter's next request. A lost release only leaves the lock held until its TTL ends, unless it has handed the
+-- lock over: see lock_grant_next. A transaction with several operations is durable if any of them needs it.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_end"(has_to_last boolean) RETURNS void
 LANGUAGE plpgsql
 AS $$
@@ -123,7 +123,7 @@ $$;
 
 -- The holder, or the earliest of several, as other clients may see it.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_held"(held "cerrojo"."lock", again_ms bigint) RETURNS "cerrojo"."lock_answer"
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql
 AS $$
 DECLARE
     now timestamptz := clock_timestamp();
@@ -133,8 +133,8 @@ BEGIN
     END IF;
     RETURN ROW('held', NULL::bigint, json_build_object(
         'owner', left(held.owner::text, 8), 'token', held.token, 'identity', held.identity,
-        'held_ms', (1000 * extract(epoch FROM now - held.granted_at))::bigint,
-        'ends_ms', (1000 * extract(epoch FROM held.expires_at - now))::bigint,
+        'held_ms', (1000 * date_part('epoch', now - held.granted_at))::bigint,
+        'ends_ms', (1000 * date_part('epoch', held.expires_at - now))::bigint,
         'ends_us', "cerrojo"."lock_micros"(held.expires_at),
         'broken', held.broken, 'again_ms', again_ms)::text)::"cerrojo"."lock_answer";
 END
@@ -142,18 +142,20 @@ $$;
 
 -- Notifies a waiter that listens. NOTIFY is part of the commit, so it never announces an uncommitted grant.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_tell"(waiter "cerrojo"."lock_waiter", word text, ms bigint, token bigint) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql
 AS $$
+DECLARE
+    ignored text;
 BEGIN
     IF waiter.channel <> '' THEN
-        PERFORM pg_notify(waiter.channel, concat_ws(' ', word, ms, waiter.asked, token, replace(waiter.owner::text, '-', '')));
+        ignored := pg_notify(waiter.channel, concat_ws(' ', word, ms, waiter.asked, token, replace(waiter.owner::text, '-', '')));
     END IF;
 END
 $$;
 
 -- Tells the first `number` waiters to ask again within `ms`, so that they notice if the holder has died.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_warn"(of_name text, ms bigint, number integer) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql
 AS $$
 DECLARE
     wake timestamptz := clock_timestamp() + ms * interval '1 ms';
@@ -172,7 +174,7 @@ $$;
 
 -- The first live waiter. Dead waiters before it are removed.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_first"(of_name text) RETURNS "cerrojo"."lock_waiter"
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql
 AS $$
 DECLARE
     waiter "cerrojo"."lock_waiter";
@@ -192,34 +194,50 @@ $$;
 --
 -- The grant is provisional: it lasts for 2 s at most, until its first renewal. So a dead waiter delays nobody for longer. The
 -- next two waiters are told to ask again by then.
-CREATE OR REPLACE FUNCTION "cerrojo"."lock_hand_over"(of_name text) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+--
+-- Returns whether the commit has to be durable. It need not be if the waiter renews the lease before anyone uses it, because the
+-- commit of that renewal makes all earlier ones durable. A client whose channel begins with `cerrojo_2_` does so whenever it gets
+-- less than its TTL. Clients of earlier releases may use the lease at once.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_grant_next"(of_name text) RETURNS boolean
+LANGUAGE plpgsql
 AS $$
 DECLARE
     waiter "cerrojo"."lock_waiter" := "cerrojo"."lock_first"(of_name);
     ms bigint := "cerrojo"."lock_provisional"(waiter);
     now timestamptz := clock_timestamp();
+    last_wake timestamptz;
     token bigint;
+    ignored text;
 BEGIN
     IF waiter.owner IS NULL THEN
         UPDATE "cerrojo"."lock" l SET owner = NULL, waiting = false WHERE l.name = of_name;
-        RETURN;
+        RETURN false;
     ELSIF "cerrojo"."lock_wish"(waiter.identity) IS NOT NULL THEN
         PERFORM "cerrojo"."lock_admit"("cerrojo"."lock_new_group"(of_name));
-        RETURN;
+        RETURN true;
     END IF;
     DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name AND w.place = waiter.place;
+    SELECT max(n.wake_at) INTO last_wake FROM (
+        SELECT w.wake_at FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name AND w.place > waiter.place ORDER BY w.place LIMIT 2) n;
     UPDATE "cerrojo"."lock" l
     SET owner = waiter.owner, token = "cerrojo"."lock_next_token"(), granted_at = now,
         expires_at = now + ms * interval '1 ms', ttl_ms = waiter.ttl_ms, broken = false,
-        identity = split_part(waiter.identity, chr(10), 1),
-        waiting = EXISTS (SELECT FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name)
+        identity = split_part(waiter.identity, chr(10), 1), waiting = last_wake IS NOT NULL
     WHERE l.name = of_name
     RETURNING l.token INTO token;
-    PERFORM "cerrojo"."lock_tell"(waiter, 'granted', ms, token);
-    PERFORM "cerrojo"."lock_warn"(of_name, ms, 2);
+    ignored := "cerrojo"."lock_tell"(waiter, 'granted', ms, token);
+    IF last_wake > now + ms * interval '1 ms' THEN
+        PERFORM "cerrojo"."lock_warn"(of_name, ms, 2);
+    END IF;
+    RETURN NOT (ms < waiter.ttl_ms AND starts_with(waiter.channel, 'cerrojo_2_'));
 END
 $$;
+
+-- lock_grant_next for a caller whose commit is durable anyway. The `init` of each earlier release replaces this function, so its
+-- result type cannot change.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_hand_over"(of_name text) RETURNS void
+LANGUAGE sql VOLATILE
+AS $$ SELECT "cerrojo"."lock_grant_next"(of_name) $$;
 
 -- Joins the queue or records a heartbeat, and reports the holder.
 --
@@ -229,44 +247,52 @@ $$;
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_join"(
     held "cerrojo"."lock", by_owner uuid, for_ms bigint, as_identity text, on_channel text, at_asked bigint
 ) RETURNS "cerrojo"."lock_answer"
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql
 AS $$
 DECLARE
     now timestamptz := clock_timestamp();
     again_ms bigint := 2500 + 500 * random();
+    own "cerrojo"."lock_waiter";
     mine bigint;
-    since bigint;
-    before bigint;
+    since bigint := "cerrojo"."lock_micros"(now);
+    is_removed boolean := false;
+    -- Until when the three nearest places ahead are kept, the nearest first.
+    ahead timestamptz[];
+    noted text;
     answer "cerrojo"."lock_answer";
 BEGIN
-    DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.owner = by_owner AND w.alive_until <= now;
-    SELECT w.place, "cerrojo"."lock_since"(w.identity) INTO mine, since FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.owner = by_owner;
-    IF NOT FOUND THEN
-        IF EXISTS (SELECT FROM "cerrojo"."lock_waiter" w WHERE w.name = '' AND w.owner = by_owner AND w.alive_until > now) THEN
-            answer := "cerrojo"."lock_held"(held, 0);
-            DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = '' AND w.owner = by_owner AND answer.outcome = 'held';
-            answer.held := (answer.held::jsonb || '{"is_removed": true}')::text;
-            RETURN answer;
+    FOR own IN SELECT w.* FROM "cerrojo"."lock_waiter" w WHERE w.name IN (held.name, '') AND w.owner = by_owner LOOP
+        IF own.name = '' THEN
+            is_removed := is_removed OR own.alive_until > now;
+        ELSIF own.alive_until > now THEN
+            mine := own.place;
+            since := "cerrojo"."lock_since"(own.identity);
+        ELSE
+            DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.place = own.place;
         END IF;
-        mine := nextval('"cerrojo"."lock_token"');
-        since := "cerrojo"."lock_micros"(now);
-        again_ms := least(again_ms, 2000);
-        INSERT INTO "cerrojo"."lock_waiter" VALUES
-            (held.name, mine, by_owner, for_ms, as_identity, on_channel, at_asked, now, now);
+    END LOOP;
+    IF mine IS NULL AND is_removed THEN
+        answer := "cerrojo"."lock_held"(held, 0);
+        DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = '' AND w.owner = by_owner AND answer.outcome = 'held';
+        answer.held := (answer.held::jsonb || '{"is_removed": true}')::text;
+        RETURN answer;
     END IF;
-    again_ms := least(again_ms, (
-        SELECT 1 + (1000 * extract(epoch FROM w.alive_until - now))::bigint FROM "cerrojo"."lock_waiter" w
-        WHERE w.name = held.name AND w.place < mine AND w.alive_until > now ORDER BY w.place DESC LIMIT 1));
-    SELECT count(*) INTO before FROM (
-        SELECT FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.place < mine AND w.alive_until > now LIMIT 3) AS earlier;
-    IF before < 3 THEN
-        again_ms := least(again_ms, 1 + (1000 * extract(epoch FROM held.expires_at - now))::bigint);
+    ahead := ARRAY(
+        SELECT w.alive_until FROM "cerrojo"."lock_waiter" w
+        WHERE w.name = held.name AND w.place < coalesce(mine, 9223372036854775807) AND w.alive_until > now ORDER BY w.place DESC LIMIT 3);
+    again_ms := least(again_ms, CASE WHEN mine IS NULL THEN 2000 END, 1 + (1000 * date_part('epoch',
+        least(ahead[1], CASE WHEN cardinality(ahead) < 3 THEN held.expires_at END) - now))::bigint);
+    noted := concat(split_part(as_identity, chr(10), 1), chr(10), "cerrojo"."lock_wish"(as_identity), chr(10), since);
+    IF mine IS NULL THEN
+        INSERT INTO "cerrojo"."lock_waiter" VALUES (
+            held.name, nextval('"cerrojo"."lock_token"'), by_owner, for_ms, noted, on_channel, at_asked,
+            now + again_ms * interval '1 ms', now + interval '6 s');
+    ELSE
+        UPDATE "cerrojo"."lock_waiter" w
+        SET ttl_ms = for_ms, channel = on_channel, asked = at_asked, identity = noted,
+            wake_at = now + again_ms * interval '1 ms', alive_until = now + interval '6 s'
+        WHERE w.name = held.name AND w.place = mine;
     END IF;
-    UPDATE "cerrojo"."lock_waiter" w
-    SET ttl_ms = for_ms, channel = on_channel, asked = at_asked,
-        identity = concat(split_part(as_identity, chr(10), 1), chr(10), "cerrojo"."lock_wish"(as_identity), chr(10), since),
-        wake_at = now + again_ms * interval '1 ms', alive_until = now + interval '6 s'
-    WHERE w.name = held.name AND w.place = mine;
     IF NOT held.waiting THEN
         UPDATE "cerrojo"."lock" l SET waiting = true WHERE l.name = held.name;
     END IF;

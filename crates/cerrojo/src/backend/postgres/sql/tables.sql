@@ -98,7 +98,9 @@ INSERT INTO "cerrojo"."lock_life" (life) VALUES ('') ON CONFLICT DO NOTHING;
 --   busy      another transaction holds the row: ask again
 --   total     the name has another number of permits, which `token` tells
 --   late      it came too late, and nothing was done
--- The functions for batches answer with an array for each column, `requests` being places in their arguments.
+-- The functions for batches answer with an array for each column, `requests` being places in their arguments. Those for
+-- one request answer with a line, which costs less than a row: the outcome, the clock in microseconds, the token or 0, and `held`.
+-- The line may end after any of these.
 DO $$
 BEGIN
     -- Not to_regtype: for a table name that begins with `_`, that would find the array of another store's type.
