@@ -12,6 +12,7 @@
 //! * There is one session for each TTL that the store grants, at most [`SESSIONS_MAX`], or
 //!   [one for each lock](Sharing::PerLock).
 //! * One heartbeat serves all entries of a session.
+//! * If nobody else waits, the next task of a locker gets its entry in the step that [removes the holder's](Session::swap).
 //! * After a lost reply, an entry is found again by its owner. A removal that fails is retried until the entry or its
 //!   session has gone.
 //! * A lock that is detached, or renewed by its owner id, moves to a session of its own. A resumed lock moves to a
@@ -54,7 +55,7 @@ pub use runtime::SessionRuntime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use shares::{Blockers, Outlook, count_holders, decode_share, encode_share};
 pub use store::{
-    Dismissal, FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore, WEIGHT_MAX,
+    Dismissal, FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore, Swap, WEIGHT_MAX,
 };
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use versioned::{Removal, Repeats};

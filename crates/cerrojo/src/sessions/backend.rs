@@ -63,6 +63,11 @@ impl<S: SessionStore> Sessions<S> {
         }
     }
 
+    /// Adds a session that the store has opened for this TTL while it connected, later than `opened`.
+    pub(crate) fn add_session(&self, ttl: Ttl, session: S::Session, opened: clock::Instant) {
+        self.client.pool.add(ttl, session, opened);
+    }
+
     /// The store itself.
     #[must_use]
     pub fn store(&self) -> &S {

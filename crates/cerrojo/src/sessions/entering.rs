@@ -67,14 +67,7 @@ impl<S: SessionStore> Client<S> {
         self: &Arc<Self>,
         request: &Request,
     ) -> Result<Option<(SlotOf<S>, Entered<S>)>> {
-        let short = match request.ttl().get() > WAITER_TTL && request.is_waiting() {
-            true => self.short_session(request).await,
-            false => None,
-        };
-        let slot = match short {
-            Some(short) => short,
-            None => self.own_session(request).await?,
-        };
+        let slot = self.session_to_wait_in(request).await?;
         let taking = Box::pin(self.take_place(&slot, request));
         let found = self.in_session(&slot, request, taking).await?;
         let found = found.unwrap_or(Some(Entered::Done(Outcome::Gone)));
@@ -87,24 +80,32 @@ impl<S: SessionStore> Client<S> {
         }
         let is_shared = request.is_owner_shared();
         let is_long = request.ttl().get() > WAITER_TTL;
-        if !(is_long && request.is_waiting() && self.store.tries_without_entry()) {
+        if !(request.is_waiting() && self.store.tries_without_entry()) {
             return self.enter_in(self.own_session(request).await?, request, is_shared).await;
         }
-        if !self.contention.is_likely(request.name()) {
+        let tries_first = is_long || request.share().is_exclusive() && self.store.prefers_tries();
+        if tries_first && !self.contention.is_likely(request.name()) {
             let once = request.clone().with_wait(Wait::No);
             match self.enter_in(self.own_session(request).await?, &once, is_shared).await? {
                 (_, Entered::Done(Outcome::Refused)) => {}
                 joined => return Ok(joined),
             }
         }
-        // Without a short session it waits in its own, and moves as soon as there is one.
-        let slot = match self.short_session(request).await {
-            Some(short) => short,
-            None => self.own_session(request).await?,
-        };
+        let slot = self.session_to_wait_in(request).await?;
         let joined = self.enter_in(slot, request, is_shared).await?;
         self.contention.set(request.name(), matches!(joined.1, Entered::Behind(_)));
         Ok(joined)
+    }
+
+    /// Without a short session a request waits in its own, and moves as soon as there is one.
+    async fn session_to_wait_in(&self, request: &Request) -> Result<SlotOf<S>> {
+        if request.ttl().get() > WAITER_TTL
+            && request.is_waiting()
+            && let Some(short) = self.short_session(request).await
+        {
+            return Ok(short);
+        }
+        self.own_session(request).await
     }
 
     async fn own_session(&self, request: &Request) -> Result<SlotOf<S>> {
@@ -149,10 +150,9 @@ impl<S: SessionStore> Client<S> {
             // A removal that still arrives would end a grant of the old entry. It cannot hit a new one.
             Box::pin(live.remove(all_of(request))).await?;
         }
-        // The entry and the heartbeat share one round trip.
         let (entered, heartbeat) =
-            tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
-        let Some((entry, position)) = entered? else {
+            live.with_heartbeat(Box::pin(live.session.enter(request)), |_| true).await?;
+        let Some((entry, position)) = entered else {
             if !was_sent && !cancelled.is_empty() {
                 // The earlier request may still arrive.
                 live.session.withdraw(request.name(), request.owner()).await?;

@@ -3,7 +3,7 @@
 use std::{fmt, num::NonZeroU64, sync::Arc, time::Duration};
 
 use super::{
-    Position, Session, SessionStore,
+    Position, Session, SessionStore, Swap,
     cleanup::{OwnerKey, Target, false_if_ended},
     client::Client,
     live::{LiveSession, MoveEnd, Reservation},
@@ -12,7 +12,7 @@ use super::{
 use crate::{
     ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
-    spi::{Lease, not_held, terms::lost_unless},
+    spi::{Lease, Request, not_held, terms::lost_unless},
 };
 
 /// A lock in a store of [`Sessions`](super::Sessions).
@@ -119,6 +119,31 @@ impl<S: SessionStore> SessionLease<S> {
         (self.share, self.is_alone) = (found.share, false);
         Ok(())
     }
+
+    /// Removes the entry from any session. Returns the session that it was last known in, and whether it was found.
+    async fn remove(&mut self) -> Result<(Option<Attached<S::Session>>, bool)> {
+        let has_left = match &self.attached {
+            Some(attached) => false_if_ended(attached.live.session.leave(&attached.entry).await)?,
+            None if self.is_alone => false,
+            None => return Err(not_held(&self.name)),
+        };
+        let was_there = has_left || self.client.store.remove(&self.name, self.owner).await?;
+        self.is_alone = false;
+        Ok((self.attached.take(), was_there))
+    }
+
+    /// Whether `next` would be granted in this lease's session as it is, and probably nobody else waits.
+    fn may_swap(&self, live: &LiveSession<S::Session>, next: &Request) -> bool {
+        let is_alike = self.share.is_exclusive()
+            && next.share().is_exclusive()
+            && *next.name() == self.name
+            && next.ttl() <= self.length.ttl
+            && live.session.ttl() == self.length.ttl;
+        is_alike
+            && !next.is_owner_shared()
+            && !live.has_ended()
+            && !self.client.contention.is_likely(&self.name)
+    }
 }
 
 impl<S: SessionStore> Lease for SessionLease<S> {
@@ -191,17 +216,44 @@ impl<S: SessionStore> Lease for SessionLease<S> {
 
     /// Removes the entry from any session.
     async fn release(&mut self) -> Result<()> {
-        let has_left = match &self.attached {
-            Some(attached) => false_if_ended(attached.live.session.leave(&attached.entry).await)?,
-            None if self.is_alone => false,
-            None => return Err(not_held(&self.name)),
-        };
-        let was_there = has_left || self.client.store.remove(&self.name, self.owner).await?;
-        if let Some(attached) = self.attached.take() {
+        let (attached, was_there) = self.remove().await?;
+        if let Some(attached) = attached {
             attached.live.hasten_removals(OwnerKey::new(&self.name, self.owner));
         }
-        self.is_alone = false;
         lost_unless(was_there, &self.name)
+    }
+
+    /// Only a move by the owner id postpones removals, so the session's task need not be woken.
+    async fn release_private(&mut self) -> Result<()> {
+        lost_unless(self.remove().await?.1, &self.name)
+    }
+
+    /// After an unknown outcome, the next attempt of `next` goes to this session, as after any request for an entry.
+    async fn swap(&mut self, next: &Request) -> Result<bool> {
+        let swapped = match &self.attached {
+            Some(Attached { live, entry, .. }) if self.may_swap(live, next) => {
+                let is_new = |swap: &_| matches!(swap, Swap::To(_));
+                let swapping =
+                    Box::pin(live.with_heartbeat(live.session.swap(entry, next), is_new));
+                self.client.in_session(live, next, swapping).await?
+            }
+            _ => None,
+        };
+        match (swapped, &mut self.attached) {
+            (Some((Swap::To(entry), heartbeat)), Some(attached)) => {
+                // The session is the same, so its earlier heartbeat still counts.
+                self.counted_from = heartbeat.unwrap_or(self.counted_from);
+                (self.owner, self.number) = (next.owner(), attached.live.session.number(&entry));
+                (attached.entry, attached.promised) = (entry, self.counted_from);
+                Ok(true)
+            }
+            (Some((Swap::Left, _)), attached) => {
+                *attached = None;
+                self.client.contention.set(&self.name, true);
+                Ok(false)
+            }
+            _ => Box::pin(self.release_private()).await.map(|()| false),
+        }
     }
 
     /// Checks that the entry has not moved, as it would after another process's renewal.

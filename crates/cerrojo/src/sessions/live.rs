@@ -2,7 +2,9 @@
 
 use std::{
     collections::HashMap,
+    future,
     ops::Deref,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -10,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::maybe_done;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
@@ -213,6 +216,29 @@ impl<S: Session> LiveSession<S> {
     /// The last heartbeat. Sends a new one if that is older than both `spare` and a twentieth of the TTL.
     pub(super) async fn recent_heartbeat(&self, spare: Duration) -> Result<Instant> {
         self.heartbeat_within(spare.max(self.session.ttl().get() / 20)).await
+    }
+
+    /// The results of a write, and of a [recent heartbeat](Self::recent_heartbeat) that shares its round trip. Unless `is_needed` says
+    /// so of the first, the second is only the last heartbeat.
+    pub(super) async fn with_heartbeat<T>(
+        &self,
+        write: impl Future<Output = Result<T>>,
+        is_needed: fn(&T) -> bool,
+    ) -> Result<(T, Result<Instant>)> {
+        let mut heartbeat = pin!(maybe_done(self.recent_heartbeat(Duration::ZERO)));
+        let beside = async {
+            heartbeat.as_mut().await;
+            future::pending().await
+        };
+        let written = tokio::select! {
+            biased;
+            written = write => written?,
+            never = beside, if !self.session.counts_writes_as_heartbeats() => never,
+        };
+        if is_needed(&written) {
+            heartbeat.as_mut().await;
+        }
+        Ok((written, heartbeat.take_output().unwrap_or_else(|| Ok(self.heartbeat.get()))))
     }
 
     /// The last heartbeat if it is younger than `age`, otherwise a new one.

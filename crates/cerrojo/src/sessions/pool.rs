@@ -121,6 +121,13 @@ impl<S: SessionStore> Pool<S> {
         }
     }
 
+    /// Adds a session that was opened for this TTL, later than `opened`.
+    pub(super) fn add(&self, ttl: Ttl, session: S::Session, opened: Instant) {
+        let live = LiveSession::start(session, opened, self.store.home());
+        let (_, opened) = watch::channel(Some(Ok(live)));
+        self.rows.lock().push(Row { shortest: ttl, asked: Instant::now(), opened: opened.into() });
+    }
+
     /// Whether the pool is full, and has no session for this TTL.
     pub(super) fn lacks(&self, ttl: Ttl) -> bool {
         let rows = self.rows.lock();

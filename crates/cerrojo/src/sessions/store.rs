@@ -64,6 +64,17 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
         false
     }
 
+    /// Whether such a try for a free exclusive lock costs less than joining its queue; false by default. A request then tries first
+    /// even if its own session is short enough to wait in.
+    fn prefers_tries(&self) -> bool {
+        false
+    }
+
+    /// Whether a waiter keeps a session with its own TTL alive, so that its grant need not open one; false by default.
+    fn prepares_grants(&self) -> bool {
+        false
+    }
+
     /// Whether [`Session::held`] leaves the lock where it is; false by default. A `resume` that gets no further than that read then
     /// does not delay the end of the lock.
     fn reads_without_moving(&self) -> bool {
@@ -185,6 +196,18 @@ pub enum FoundEntry<E> {
     Removed,
 }
 
+/// The result of [`Session::swap`].
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Swap<E> {
+    /// The old entry has gone, and this one holds the lock.
+    To(E),
+    /// The old entry has gone. Others wait, and there is no new entry.
+    Left,
+    /// Nothing was done.
+    Stays,
+}
+
 /// A store's proof that a process lives.
 ///
 /// All futures may be dropped at any time, unless said otherwise. A call that was dropped, or whose outcome is unknown, may still take effect, but
@@ -207,6 +230,12 @@ pub trait Session: Debug + Send + Sync + 'static {
     ///
     /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) when the session has ended.
     fn beat(&self) -> impl Future<Output = Result<Instant>> + Send;
+
+    /// Whether [`beat`](Session::beat) needs no call of its own just after [`enter`](Session::enter), [`swap`](Session::swap) or
+    /// [`take_first`](Session::take_first). Default: false, and a heartbeat that is due is sent beside these.
+    fn counts_writes_as_heartbeats(&self) -> bool {
+        false
+    }
 
     /// Ready when the store says that the session has ended, however often it is asked.
     fn ended(&self) -> impl Future<Output = ()> + Send;
@@ -248,6 +277,28 @@ pub trait Session: Debug + Send + Sync + 'static {
     /// Waits until an entry that blocks this one has gone or changed, then reads the position.
     fn news(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Position>> + Send;
 
+    /// As [`news`](Session::news), for an exclusive entry that has to move when its turn comes. `None` in place of the last read: the
+    /// entry may be first now, which [`take_first`](Session::take_first) proves. Default: never `None`.
+    fn turn(
+        &self,
+        entry: &mut Self::Entry,
+    ) -> impl Future<Output = Result<Option<Position>>> + Send {
+        async { self.news(entry).await.map(Some) }
+    }
+
+    /// Moves the request's waiting entry to this session, if the store finds in the same step that it is first. False: it is not, or it has
+    /// changed since it was last read.
+    ///
+    /// Implement both this and [`turn`](Session::turn), or neither.
+    fn take_first(
+        &self,
+        entry: &mut Self::Entry,
+        request: &Request,
+    ) -> impl Future<Output = Result<bool>> + Send {
+        let _ = (entry, request);
+        std::future::ready(Ok(false))
+    }
+
     /// Ready when [`Inspect::break_waiter`] has marked this waiting entry, which its owner then removes. Default: never.
     fn dismissal(&self, entry: &Self::Entry) -> Dismissal {
         let _ = entry;
@@ -283,6 +334,19 @@ pub trait Session: Debug + Send + Sync + 'static {
 
     /// Removes this entry only. False: it has gone, or belongs to another session.
     fn leave(&self, entry: &Self::Entry) -> impl Future<Output = Result<bool>> + Send;
+
+    /// Replaces this exclusive holder's entry by a new one for `next`, in one step, if the queue has no other. The new entry has a
+    /// greater number, and after a lost answer [`enter`](Session::enter) finds it. Default: [`Swap::Stays`].
+    ///
+    /// It makes no entry behind others, because a waiter belongs in a short session.
+    fn swap(
+        &self,
+        entry: &Self::Entry,
+        next: &Request,
+    ) -> impl Future<Output = Result<Swap<Self::Entry>>> + Send {
+        let _ = (entry, next);
+        std::future::ready(Ok(Swap::Stays))
+    }
 
     /// Removes the owner's entries for this name in this session, including one that a lost request may still create.
     /// False: there were none.

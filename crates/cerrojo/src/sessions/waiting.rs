@@ -1,10 +1,13 @@
 //! Waiting in the queue. A waiter uses a short session, whatever the lock's TTL. So a waiter that dies delays the
 //! others for a few seconds at most.
 //!
-//! A waiter that may enter moves its entry to a session with the lock's own TTL, and then holds the lock.
+//! A waiter that may enter moves its entry to a session with the lock's own TTL, and then holds the lock. Where the store can
+//! check in that move that the entry is first, the move takes the place of the read after a notification.
 
 use std::{
+    convert::Infallible,
     future::Future,
+    mem,
     pin::Pin,
     sync::{Arc, Weak},
     time::Duration,
@@ -16,6 +19,7 @@ use super::{
     client::{Client, SlotOf, TRIES_MAX, all_of},
     lease::SessionLease,
     live::LiveSession,
+    pool::Sharing,
     store::EntryOf,
 };
 use crate::{Error, ErrorKind, Result, Ttl, clock, runtime::rng, spi::Request};
@@ -26,6 +30,8 @@ const RECHECK: Duration = Duration::from_secs(20);
 pub(crate) const WAITER_TTL: Duration = Duration::from_secs(6);
 /// After this time a waiter also watches its own entry, which an operator may mark to remove it.
 const DISMISSAL_AFTER: Duration = Duration::from_secs(1);
+/// After this time a waiter prepares the session for its grant. A shorter wait finds that of its try.
+const PREPARE_AFTER: Duration = Duration::from_millis(200);
 /// The pause before a failed check of a waiter's position is retried. Retries end with the deadline or the session.
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -44,9 +50,18 @@ pub(super) enum Outcome<S: SessionStore> {
 /// The result of one step of waiting.
 enum Step<S: SessionStore> {
     First(EntryOf<S>),
+    /// The entry may be first. It has not been read.
+    Perhaps(EntryOf<S>),
     /// The entry still waits, perhaps further ahead.
     Behind(EntryOf<S>),
     Never(Outcome<S>),
+}
+
+/// When a waiter's entry moves.
+#[derive(Clone, Copy)]
+enum Move {
+    Anyway,
+    IfFirst,
 }
 
 /// The result of moving an entry to another session.
@@ -108,7 +123,7 @@ impl<S: SessionStore> Client<S> {
         request: &Request,
         mut entry: EntryOf<S>,
     ) -> Result<Outcome<S>> {
-        let mut dismissal = None;
+        let (mut dismissal, mut is_unread) = (None, false);
         loop {
             let moving = Box::pin(self.move_to_short_session(&at, request, &mut entry));
             let moved = keep_alive_during(&at, request, moving).await?;
@@ -117,10 +132,22 @@ impl<S: SessionStore> Client<S> {
             at = slot;
             let dismissal =
                 dismissal.insert(same_entry.unwrap_or_else(|| dismissal_of(&*at.session, &entry)));
-            let step = Box::pin(self.wait_step(&at, request, (entry, dismissal)));
+            let reads_now = mem::take(&mut is_unread);
+            let step = Box::pin(self.wait_step(&at, request, (entry, dismissal), reads_now));
             match self.in_session(&at, request, step).await? {
                 Some(Step::First(first)) => {
                     return Box::pin(self.complete_grant(at, request, first)).await;
+                }
+                Some(Step::Perhaps(next)) => {
+                    entry = next;
+                    let moving = Box::pin(self.move_if_first(&at, request, &mut entry));
+                    match keep_alive_during(&at, request, moving).await? {
+                        MovedWaiter::To(own) => {
+                            return Box::pin(self.grant_in(own, request, entry)).await;
+                        }
+                        MovedWaiter::Not => is_unread = true,
+                        MovedWaiter::Gone => return Ok(Outcome::Gone),
+                    }
                 }
                 Some(Step::Behind(behind)) => entry = behind,
                 Some(Step::Never(outcome)) => return Ok(outcome),
@@ -139,8 +166,51 @@ impl<S: SessionStore> Client<S> {
         let moving = Box::pin(self.move_to_own_ttl(&at, request, &mut entry));
         let moved = keep_alive_during(&at, request, moving).await?;
         let Some(own) = moved.from(at) else { return Ok(Outcome::Gone) };
+        self.grant_in(own, request, entry).await
+    }
+
+    async fn grant_in(
+        self: &Arc<Self>,
+        own: SlotOf<S>,
+        request: &Request,
+        entry: EntryOf<S>,
+    ) -> Result<Outcome<S>> {
         let granted = Box::pin(self.granted(&own, request, entry));
         Ok(self.in_session(&own, request, granted).await?.unwrap_or(Outcome::Gone))
+    }
+
+    /// One attempt to give an entry its TTL without a read. If the entry stays, a read finds out why.
+    async fn move_if_first(
+        &self,
+        short: &SlotOf<S>,
+        request: &Request,
+        entry: &mut EntryOf<S>,
+    ) -> Result<MovedWaiter<S>> {
+        let _permit = self.moving.acquire().await;
+        match self.session_asked(request, request.ttl()).await {
+            Ok(own) if own.session.ttl() > short.session.ttl() && !short.has_ended() => {
+                let sessions = (short, self.slot(&own, request));
+                self.move_entry(sessions, request, entry, Move::IfFirst).await
+            }
+            _ => Ok(MovedWaiter::Not),
+        }
+    }
+
+    /// Keeps a session with the request's TTL alive, by a heartbeat after each third of that. It does not use the session in between, so
+    /// a full pool can give its row to a lock.
+    async fn prepare_grant(&self, request: &Request) -> Infallible {
+        let (ttl, mut pause) = (request.ttl(), PREPARE_AFTER);
+        loop {
+            clock::sleep(mem::replace(&mut pause, ttl.get() / 3)).await;
+            if !self.pool.lacks(ttl) {
+                let beat = async {
+                    let own = self.pool.session(ttl).await?;
+                    own.unless_ended(own.heartbeat_within(ttl.get() / 6).await)
+                };
+                // After a failure, the grant opens the session.
+                drop(Box::pin(beat).await);
+            }
+        }
     }
 
     /// Moves the entry to a short session, unless there is none or the request ends.
@@ -161,8 +231,8 @@ impl<S: SessionStore> Client<S> {
         });
         match short.await {
             Some(Ok((_permit, short))) if short.session.ttl() < own.session.ttl() => {
-                let moved =
-                    self.move_entry((own, self.slot(&short, request)), request, entry).await;
+                let sessions = (own, self.slot(&short, request));
+                let moved = self.move_entry(sessions, request, entry, Move::Anyway).await;
                 if self.store.has_few_sessions() {
                     self.pool.close_when_idle(own.session.ttl());
                 }
@@ -178,24 +248,37 @@ impl<S: SessionStore> Client<S> {
         (from, to): (&SlotOf<S>, SlotOf<S>),
         request: &Request,
         entry: &mut EntryOf<S>,
+        when: Move,
     ) -> Result<MovedWaiter<S>> {
         let there = to.removal_guard(all_of(request));
         let taking = async {
             make_way(&to, request, entry).await?;
             // Nobody relies on a waiter's entry, so the session only has to be alive.
-            to.recent_heartbeat(Duration::ZERO).await?;
-            to.session.take(entry).await
+            match when {
+                Move::Anyway => {
+                    to.recent_heartbeat(Duration::ZERO).await?;
+                    to.session.take(entry).await
+                }
+                Move::IfFirst => {
+                    to.heartbeat_within(to.session.ttl().get() * 2 / 3).await?;
+                    // If the heartbeat fails, the grant sends another.
+                    let taking = to.session.take_first(entry, request);
+                    Ok(to.with_heartbeat(taking, |is_taken| *is_taken).await?.0)
+                }
+            }
         };
         let taken = taking.await;
-        let has_moved = match taken {
-            Ok(taken) => taken,
+        let has_moved = match (&taken, when) {
+            (Ok(taken), _) => *taken,
             // Perhaps only the answer got lost.
-            Err(_) => is_in(&to, entry).await,
+            (Err(_), Move::Anyway) => is_in(&to, entry).await,
+            // Another request of a shared owner may have moved the entry here while it waits.
+            (Err(_), Move::IfFirst) => matches!(to.session.look(entry).await, Ok(Position::First)),
         };
-        let is_here = !has_moved
-            && taken.is_err()
-            && has_no_entry(&to, request).await
-            && is_in(from, entry).await;
+        let is_here = match taken {
+            Ok(_) => matches!(when, Move::IfFirst),
+            Err(_) => !has_moved && has_no_entry(&to, request).await && is_in(from, entry).await,
+        };
         there.disarm();
         if has_moved {
             return Ok(MovedWaiter::To(to));
@@ -214,25 +297,29 @@ impl<S: SessionStore> Client<S> {
         }
     }
 
+    /// `is_unread`: the entry's position is read at once, because a notification has come.
     async fn wait_step(
         &self,
         live: &SlotOf<S>,
         request: &Request,
         (mut entry, dismissal): (EntryOf<S>, &mut Dismissal),
+        is_unread: bool,
     ) -> Result<Step<S>> {
         let is_short = live.session.ttl() < request.ttl();
+        let next = request.while_queued(self.next_position(live, request, &mut entry, is_unread));
         let position = tokio::select! {
             biased;
             () = dismissal => None,
-            position = request.while_queued(next_position(live, &mut entry)) => Some(position),
+            position = next => Some(position),
         };
         let Some(position) = position.filter(|_| !live.session.is_dismissed(&entry)) else {
             return leave(live, request, entry).await.map(|()| Step::Never(Outcome::Removed));
         };
         match position {
-            Some(Ok(Position::First)) => Ok(Step::First(entry)),
-            Some(Ok(Position::Behind)) => Ok(Step::Behind(entry)),
-            Some(Ok(Position::Gone)) => {
+            Some(Ok(None)) => Ok(Step::Perhaps(entry)),
+            Some(Ok(Some(Position::First))) => Ok(Step::First(entry)),
+            Some(Ok(Some(Position::Behind))) => Ok(Step::Behind(entry)),
+            Some(Ok(Some(Position::Gone))) => {
                 leave(live, request, entry).await.map(|()| Step::Never(Outcome::Gone))
             }
             // The entry keeps its position while the short session lives.
@@ -246,6 +333,37 @@ impl<S: SessionStore> Client<S> {
                 Ok(Step::Never(Outcome::Refused))
             }
             None => leave(live, request, entry).await.map(|()| Step::Never(Outcome::Refused)),
+        }
+    }
+
+    /// The entry's position after the next notification or periodic check, or `None` as from [`Session::turn`]. Sends heartbeats meanwhile.
+    async fn next_position(
+        &self,
+        live: &LiveSession<S::Session>,
+        request: &Request,
+        entry: &mut EntryOf<S>,
+        is_unread: bool,
+    ) -> Result<Option<Position>> {
+        let will_move = live.session.ttl() < request.ttl();
+        let prepares = will_move && self.sharing == Sharing::PerTtl && self.store.prepares_grants();
+        let next = async {
+            if !is_unread {
+                let news = async {
+                    match will_move && request.share().is_exclusive() {
+                        true => live.session.turn(entry).await,
+                        false => live.session.news(entry).await.map(Some),
+                    }
+                };
+                if let Ok(news) = clock::within(RECHECK + rng::jitter(RECHECK / 4), news).await {
+                    return news;
+                }
+            }
+            live.session.look(entry).await.map(Some)
+        };
+        tokio::select! {
+            position = next => position,
+            () = live.keep_alive() => Ok(Some(Position::Gone)),
+            never = self.prepare_grant(request), if prepares => match never {},
         }
     }
 
@@ -279,7 +397,8 @@ impl<S: SessionStore> Client<S> {
                     break;
                 }
             };
-            match self.move_entry((short, self.slot(&own, request)), request, entry).await? {
+            let sessions = (short, self.slot(&own, request));
+            match self.move_entry(sessions, request, entry, Move::Anyway).await? {
                 MovedWaiter::Not => {}
                 moved => return Ok(moved),
             }
@@ -372,20 +491,4 @@ fn dismissal_of<S: Session>(session: &S, entry: &S::Entry) -> Dismissal {
         clock::sleep(DISMISSAL_AFTER).await;
         dismissal.await;
     })
-}
-
-/// The entry's position after the next notification or periodic check. Sends heartbeats meanwhile.
-async fn next_position<S: Session>(
-    live: &LiveSession<S>,
-    entry: &mut S::Entry,
-) -> Result<Position> {
-    let news = clock::within(RECHECK + rng::jitter(RECHECK / 4), live.session.news(entry));
-    let position = tokio::select! {
-        position = news => position,
-        () = live.keep_alive() => return Ok(Position::Gone),
-    };
-    match position {
-        Ok(position) => position,
-        Err(clock::Elapsed) => live.session.look(entry).await,
-    }
 }
