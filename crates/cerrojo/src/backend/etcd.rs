@@ -40,12 +40,13 @@
 //! |---|---|
 //! | An open store | 1 thread and 1 connection; a second one during a reconnect |
 //! | An uncontended lock | 2 transactions: acquire and release |
-//! | Waiting | 2 transactions and 2 reads after a refused try; 1 transaction and no try with a TTL of up to 6 s |
+//! | The next task of a locker, if nobody else waits | 1 transaction, with the release before it |
+//! | Waiting | 2 transactions and 1 read after a refused try; 1 transaction, 2 reads and no try with a TTL of up to 6 s |
 //! | A reader or permit | 1 read of the whole queue, and 2 transactions unless it is refused |
 //! | A downgrade | 1 read and 1 transaction |
 //! | Renewals | 1 read for each lock; 1 heartbeat and 1 read for each lease |
 //! | Watches | 1 for each lease and waiter (up to 8 for permits), and 1 more after a second of waiting |
-//! | A waiting process | 1 read a second, to detect a frozen member |
+//! | A waiting process | 1 read a second, to detect a frozen member; it also renews a lease with the lock's TTL |
 //! | Listing locks | all keys of the prefix, in pages of 1,000 keys or about 1 MB |
 //! | Concurrent look-ups of holders | 1 transaction for up to 64, which etcd logs as a write |
 
@@ -63,6 +64,7 @@ mod inspect;
 mod jobs;
 mod keys;
 mod link;
+mod own_keys;
 mod session;
 mod waiting;
 mod watches;

@@ -211,6 +211,10 @@ impl SessionStore for EtcdStore {
         true
     }
 
+    fn prepares_grants(&self) -> bool {
+        true
+    }
+
     fn has_shares(&self) -> bool {
         true
     }

@@ -40,23 +40,30 @@ pub(super) struct StoreState {
     changed: i64,
     cluster: String,
     revision: i64,
-    /// The member's log index, read after the revision. `None` where the user may not ask.
+    /// The member's log index. `None` where the user may not ask.
     index: Option<i64>,
 }
 
 impl StoreState {
     pub(super) async fn ask(connection: &Connection, space: &KeySpace) -> Result<Self, EtcdError> {
         // A linearizable read: the member knows all earlier writes.
-        let answer = connection.ask(RangeRequest::one(&space.store())).await?;
+        let read = connection.ask(RangeRequest::one(&space.store()));
+        let (answer, early) = tokio::join!(read, index(connection));
+        let answer = answer?;
         let header = answer.header.unwrap_or_default();
         let key = answer.one();
-        Ok(Self {
+        let mut state = Self {
             record: key.as_ref().and_then(|key| serde_json::from_slice(&key.value).ok()),
             changed: key.map_or(0, |key| key.mod_revision),
             cluster: format!("{:x}", header.cluster_id),
             revision: header.revision,
-            index: index(connection).await?,
-        })
+            index: early?,
+        };
+        // An index from before the revision can only understate the lead. So it can confirm the store, but cannot prove a restore.
+        if state.store().is_none() {
+            state.index = index(connection).await?;
+        }
+        Ok(state)
     }
 
     /// No later answer of the same cluster has a lower revision.

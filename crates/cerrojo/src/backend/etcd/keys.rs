@@ -81,6 +81,11 @@ impl KeySpace {
         format!("{}{name}/{lease:x}{share}/{}", self.0, owner.to_hex()).into_bytes()
     }
 
+    /// The part of a lock's queue with the exclusive entries that were made in this lease.
+    pub(super) fn made_in(&self, name: &LockName, lease: i64) -> Keys {
+        Keys::beginning_with(format!("{}{}/{lease:x}/", self.0, encode_name(name)).as_bytes())
+    }
+
     /// All keys of the store.
     pub(super) fn all(&self) -> Keys {
         Keys::beginning_with(self.0.as_bytes())
@@ -99,6 +104,11 @@ pub(super) fn queue_of(entry: &[u8]) -> Keys {
     let slashes = entry.iter().enumerate().rev().filter(|(_, byte)| **byte == b'/');
     let end = slashes.map(|(at, _)| at + 1).nth(1);
     Keys::beginning_with(end.and_then(|end| entry.get(..end)).unwrap_or(entry))
+}
+
+/// Whether this key is that of an exclusive entry that was made in this lease.
+pub(super) fn is_made_in(entry: &[u8], lease: i64) -> bool {
+    entry.rsplit(|byte| *byte == b'/').nth(1) == Some(format!("{lease:x}").as_bytes())
 }
 
 /// The owner of an entry. `None` for another program's.
@@ -135,6 +145,8 @@ mod tests {
         let entry = space.entry(&name, (255, Share::Exclusive), owner);
         assert_eq!(entry, format!("l/a%2Fb/ff/{}", owner.to_hex()).into_bytes());
         assert_eq!(queue_of(&entry), space.queue(&name));
+        assert!(space.made_in(&name, 255).contains(&entry) && is_made_in(&entry, 255));
+        assert!(!space.made_in(&name, 15).contains(&entry) && !is_made_in(&entry, 15));
         assert_eq!((space.lock_of(&key(&entry)), owner_of(&entry)), (Some(name), Some(owner)));
     }
 

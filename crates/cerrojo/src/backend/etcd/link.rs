@@ -77,6 +77,11 @@ impl Link {
     /// Reads the store's id, or creates it; in a race the first writer wins. Other stores are refused from then on.
     pub(super) async fn identify(&self) -> Result<StoreId, EtcdError> {
         let space = &self.to.space;
+        self.connection().await?;
+        // The handshake has read the id, if there is one.
+        if let Some(store) = self.to.store.get() {
+            return Ok(*store);
+        }
         loop {
             let state = StoreState::ask(&*self.connection().await?, space).await?;
             if let Some(store) = state.store() {
@@ -218,6 +223,9 @@ impl Cluster {
             let disowned = handshake::delete_id(&connection, &self.space, (&state, *store)).await;
             tell!(debug, ?disowned, "etcd: the address now leads to another store");
             return Err(EtcdError::AnotherStore);
+        }
+        if let Some(store) = state.store() {
+            self.store.get_or_init(|| store);
         }
         self.seen.fetch_max(state.revision(), Ordering::AcqRel);
         Ok(connection)

@@ -16,7 +16,8 @@ use super::{
     entry::{Entry, is_broken, moved_once_more, moves, share_of},
     error::{CallError, EtcdError},
     heartbeat::Heartbeat,
-    keys::{DETACHED, owner_of},
+    keys::{DETACHED, is_made_in, owner_of},
+    own_keys::OwnKeys,
     watches::{Subject, Urgency},
     wire::{
         Compare, KeyValue, Keys, LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest,
@@ -31,7 +32,7 @@ use crate::{
         late_requests::Versions,
     },
     runtime::{on_drop::OnDrop, rng},
-    sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, count_holders},
+    sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, Swap, count_holders},
     spi::{Admission, Load, Request, note::Note, other_total},
 };
 
@@ -58,6 +59,7 @@ pub struct EtcdSession {
     no_room: Option<Arc<EtcdError>>,
     heartbeat: Arc<Heartbeat>,
     versions: Arc<Versions<i64>>,
+    own_keys: Arc<OwnKeys>,
     /// Whether etcd has refused a transaction because the session has ended.
     has_ended: Arc<AtomicBool>,
 }
@@ -68,14 +70,25 @@ enum Versioned {
     /// The version was right, but another condition failed.
     Not(TxnResponse),
     /// The version was an old one.
-    Outdated,
+    Outdated(TxnResponse),
 }
 
 impl EtcdSession {
     pub(super) fn new(store: Arc<EtcdClient>, lease: i64, ttl: Ttl, kind: &'static [u8]) -> Self {
         let (key, heartbeat) = (store.space.session(lease), Arc::new(Heartbeat::new(lease, ttl)));
-        let (versions, has_ended) = Default::default();
-        Self { store, lease, ttl, key, kind, no_room: None, heartbeat, versions, has_ended }
+        let (versions, own_keys, has_ended) = Default::default();
+        Self {
+            store,
+            lease,
+            ttl,
+            key,
+            kind,
+            no_room: None,
+            heartbeat,
+            versions,
+            own_keys,
+            has_ended,
+        }
     }
 
     /// A second handle of this session, for a task that may outlive `self`.
@@ -85,6 +98,7 @@ impl EtcdSession {
             key: self.key.clone(),
             heartbeat: Arc::clone(&self.heartbeat),
             versions: Arc::clone(&self.versions),
+            own_keys: Arc::clone(&self.own_keys),
             has_ended: Arc::clone(&self.has_ended),
             no_room: self.no_room.clone(),
             ..*self
@@ -129,7 +143,7 @@ impl EtcdSession {
         match answer.clone().found().last_one()? {
             Some(key) if key.mod_revision != version => {
                 self.versions.learn(key.mod_revision);
-                Ok(Versioned::Outdated)
+                Ok(Versioned::Outdated(answer))
             }
             None if version != 0 => Err(self.noting_end(CallError::SessionEnded.into())),
             _ => Ok(Versioned::Not(answer)),
@@ -141,21 +155,53 @@ impl EtcdSession {
         error
     }
 
+    /// The conditions under which a queue has no entry but `known`. `skips_own`: [`OwnKeys`] vouches for this session's part of it.
+    fn is_vacant(&self, name: &LockName, known: Option<&Entry>, skips_own: bool) -> Vec<Compare> {
+        let (space, queue) = (&self.store.space, self.store.space.queue(name));
+        let is_vacant = |part: &Keys| {
+            let known = known.filter(|known| part.contains(&known.key));
+            Compare::all_created(part, known.map_or(0, Entry::created))
+        };
+        match skips_own {
+            true => queue.around(space.made_in(name, self.lease)).iter().map(is_vacant).collect(),
+            false => vec![is_vacant(&queue)],
+        }
+    }
+
+    /// The position of an entry that was made in a [vacant](Self::is_vacant) queue.
+    async fn position_if_vacant(
+        &self,
+        entry: &mut Entry,
+        skips_own: bool,
+    ) -> Result<Position, EtcdError> {
+        if skips_own && !self.own_keys.has_stayed_alone(&entry.queue()) {
+            return Box::pin(self.position(entry)).await;
+        }
+        entry.outlook = Outlook::holding();
+        Ok(Position::First)
+    }
+
+    /// Counts a deletion that this session has made.
+    fn note_removal(&self, entry: &Entry) {
+        if is_made_in(&entry.key, self.lease) {
+            self.own_keys.remove(&entry.queue());
+        }
+    }
+
     async fn try_enter(&self, request: &Request) -> Result<Option<(Entry, Position)>, EtcdError> {
         let queue = self.store.space.queue(request.name());
         let share = request.share();
         let key = self.store.space.entry(request.name(), (self.lease, share), request.owner());
         let note = self.store.notes.of(request);
-        let mut compares = vec![Compare::created(&key, 0)];
-        if share.is_exclusive() && !request.is_waiting() {
-            compares.push(Compare::none_of(&queue));
-        }
-        let enter = TxnRequest::when(compares)
-            .then([
-                RequestOp::put(&key, note.to_vec(), self.lease),
-                Entry::deciding(&queue, share).into(),
-            ])
+        let is_try = share.is_exclusive() && !request.is_waiting();
+        let skips_own = share.is_exclusive() && self.own_keys.add(&queue, 0);
+        let mut enter = TxnRequest::when([Compare::created(&key, 0)])
+            .then([RequestOp::put(&key, note.to_vec(), self.lease)])
             .otherwise([RequestOp::get(&key)]);
+        match is_try {
+            true => enter.compare.extend(self.is_vacant(request.name(), None, skips_own)),
+            false => enter.success.push(Entry::deciding(&queue, share).into()),
+        }
         loop {
             let outcome = match self.ask_versioned(Lane::Asking, enter.clone(), &queue).await {
                 Err(full) if full.is_database_full() => {
@@ -169,11 +215,19 @@ impl EtcdSession {
                 Versioned::Done(answer) => {
                     let mut entry =
                         Entry::made((&key, self.lease), answer.revision(), (share, note))?;
-                    let position = entry.behind(answer.found().next_all()?.into_iter().skip(1));
+                    let position = match is_try {
+                        true => self.position_if_vacant(&mut entry, skips_own).await?,
+                        false => entry.behind(answer.found().next_all()?.into_iter().skip(1)),
+                    };
                     return Ok(Some((entry, position)));
                 }
                 Versioned::Not(answer) => {
-                    let Some(own) = answer.found().next_one()? else { return Ok(None) };
+                    let Some(own) = answer.found().next_one()? else {
+                        if share.is_exclusive() {
+                            self.own_keys.remove(&queue);
+                        }
+                        return Ok(None);
+                    };
                     // A renewal by the owner id has moved the lock, and promised it to its caller.
                     if own.lease != self.lease && self.holds(request.name(), &key).await? {
                         return Ok(None);
@@ -187,8 +241,42 @@ impl EtcdSession {
                     let position = self.position(&mut entry).await?;
                     return Ok(Some((entry, position)));
                 }
-                Versioned::Outdated => {}
+                Versioned::Outdated(_) => {}
             }
+        }
+    }
+
+    /// If others wait, the same transaction only removes the old entry.
+    async fn swap_entries(&self, old: &Entry, next: &Request) -> Result<Swap<Entry>, EtcdError> {
+        let (queue, note, share) = (old.queue(), self.store.notes.of(next), Share::Exclusive);
+        let key = self.store.space.entry(next.name(), (self.lease, share), next.owner());
+        let skips_own = self.own_keys.add(&queue, is_made_in(&old.key, self.lease).into());
+        let mut swap = TxnRequest::when(self.is_vacant(next.name(), Some(old), skips_own))
+            .then([RequestOp::delete(&old.key), RequestOp::put(&key, note.to_vec(), self.lease)])
+            .otherwise([TxnRequest::remove(&old.key, old.changed).into()]);
+        swap.compare.push(Compare::changed(&old.key, old.changed));
+        match self.ask_versioned(Lane::Keeping, swap, &queue).await {
+            Ok(Versioned::Done(answer)) => {
+                self.note_removal(old);
+                let mut entry = Entry::made((&key, self.lease), answer.revision(), (share, note))?;
+                match self.position_if_vacant(&mut entry, skips_own).await? {
+                    Position::First => Ok(Swap::To(entry)),
+                    _ => self.remove(&entry).await.map(|_| Swap::Left),
+                }
+            }
+            Ok(Versioned::Not(answer) | Versioned::Outdated(answer)) => {
+                self.own_keys.remove(&queue);
+                if !answer.parts().any(|removal| removal.succeeded) {
+                    return Ok(Swap::Stays);
+                }
+                self.note_removal(old);
+                Ok(Swap::Left)
+            }
+            // A release needs no room. But a full database may have executed what it refuses.
+            Err(full) if full.is_database_full() => {
+                self.read(&old.key).await.ok().flatten().map(|_| Swap::Stays).ok_or(full)
+            }
+            Err(error) => Err(error),
         }
     }
 
@@ -233,6 +321,7 @@ impl EtcdSession {
                 .ask(entry.lane(), TxnRequest::remove(&entry.key, changed))
                 .await?;
             if answer.succeeded {
+                self.note_removal(entry);
                 return Ok(true);
             }
             let is_ours =
@@ -329,15 +418,23 @@ impl EtcdSession {
         Err(CallError::KeptMoving(name.clone()).into())
     }
 
-    async fn take_over(&self, entry: &mut Entry) -> Result<bool, EtcdError> {
+    /// `is_first`: a further condition, under which the entry holds.
+    async fn take_over(
+        &self,
+        entry: &mut Entry,
+        is_first: Option<Compare>,
+    ) -> Result<bool, EtcdError> {
         let (note, queue) = (moved_once_more(&entry.note), entry.queue());
-        let take = TxnRequest::when([Compare::changed(&entry.key, entry.changed)])
-            .then([RequestOp::put(&entry.key, note.clone(), self.lease)]);
+        let lane = if is_first.is_some() { Lane::Keeping } else { entry.lane() };
+        let take = TxnRequest::when(
+            is_first.into_iter().chain([Compare::changed(&entry.key, entry.changed)]),
+        )
+        .then([RequestOp::put(&entry.key, note.clone(), self.lease)]);
         loop {
             let moving = OnDrop::new(|| {
                 self.store.link.runtime.spawn(self.again().settle_lost_move(queue.clone()));
             });
-            let outcome = self.ask_versioned(entry.lane(), take.clone(), &queue).await;
+            let outcome = self.ask_versioned(lane, take.clone(), &queue).await;
             moving.run_if(outcome.as_ref().is_err_and(EtcdError::may_come_late));
             match outcome? {
                 Versioned::Done(answer) => {
@@ -349,7 +446,7 @@ impl EtcdSession {
                     return Ok(true);
                 }
                 Versioned::Not(_) => return Ok(false),
-                Versioned::Outdated => {}
+                Versioned::Outdated(_) => {}
             }
         }
     }
@@ -406,7 +503,7 @@ impl EtcdSession {
     ) -> Result<Option<Entry>, EtcdError> {
         loop {
             let Some(mut entry) = self.find_held(name, owner).await? else { return Ok(None) };
-            if self.take_over(&mut entry).await? {
+            if self.take_over(&mut entry, None).await? {
                 return Ok(Some(entry));
             }
         }
@@ -422,15 +519,20 @@ impl EtcdSession {
 
     /// A deposed leader may answer a heartbeat that is then forgotten. So a read must confirm the same term. The read
     /// also reveals a revoked lease, which can answer heartbeats before 3.4.38, 3.5.23 and 3.6.5.
+    ///
+    /// Both leave together, and may be served in any order. A leader of a later term took office after the read was sent,
+    /// and restarted the TTL then.
     async fn send_heartbeat(&self) -> Result<Instant, EtcdError> {
         for _ in 0..BEATS_MAX {
-            let confirmed = self.heartbeat.send(&self.store.link).await?;
-            let (lives, term) = self.lives().await?;
+            let sent = Instant::now();
+            let (confirmed, read) =
+                tokio::join!(self.heartbeat.send(&self.store.link), self.lives());
+            let (confirmed, (lives, term)) = (confirmed?, read?);
             if !lives {
                 return Err(CallError::SessionEnded.into());
             }
             if confirmed.term == term {
-                return Ok(confirmed.since);
+                return Ok(confirmed.since.min(sent));
             }
         }
         Err(EtcdError::Leaders)
@@ -523,7 +625,23 @@ impl Session for EtcdSession {
     }
 
     async fn news(&self, entry: &mut Entry) -> Result<Position> {
+        match self.turn(entry).await? {
+            Some(position) => Ok(position),
+            None => self.look(entry).await,
+        }
+    }
+
+    async fn turn(&self, entry: &mut Entry) -> Result<Option<Position>> {
         self.wait_for_change(entry).await.at(&self.store.endpoint)
+    }
+
+    async fn take_first(&self, entry: &mut Entry, _: &Request) -> Result<bool> {
+        let is_first = Compare::none_older(&entry.queue(), entry.created());
+        let is_taken = self.take_over(entry, Some(is_first)).await.at(&self.store.endpoint)?;
+        if is_taken {
+            entry.outlook = Outlook::holding();
+        }
+        Ok(is_taken)
     }
 
     fn dismissal(&self, entry: &Entry) -> Dismissal {
@@ -554,6 +672,10 @@ impl Session for EtcdSession {
         self.remove(entry).await.at(&self.store.endpoint)
     }
 
+    async fn swap(&self, entry: &Entry, next: &Request) -> Result<Swap<Entry>> {
+        self.swap_entries(entry, next).await.at(&self.store.endpoint)
+    }
+
     async fn withdraw(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
         self.remove_all(name, owner).await.at(&self.store.endpoint)
     }
@@ -569,7 +691,7 @@ impl Session for EtcdSession {
     async fn take(&self, entry: &mut Entry) -> Result<bool> {
         let taken = match &self.no_room {
             Some(no_room) => self.renew_in_place(entry, no_room).await,
-            None => self.take_over(entry).await,
+            None => self.take_over(entry, None).await,
         };
         taken.at(&self.store.endpoint)
     }

@@ -1,6 +1,6 @@
 //! Waiting in the queue: reading an entry's position, and watching for a change.
 //!
-//! A watch event proves nothing: only a read grants the lock. A watch starts at the current revision, because etcd
+//! A watch event proves nothing: only a read or a conditional move grants the lock. A watch starts at the current revision, because etcd
 //! serves watches from the past only ten times a second. A read then finds earlier changes.
 //!
 //! To remove a waiter, an operator marks its entry, and the waiter leaves. A deletion would not tell the waiter why its
@@ -60,30 +60,36 @@ impl EtcdSession {
         Ok(if is_broken(&entry.note) { Position::Gone } else { position })
     }
 
-    /// Watches what blocks the entry, then checks that it had not changed before.
-    pub(super) async fn wait_for_change(&self, entry: &mut Entry) -> Result<Position, EtcdError> {
+    /// Watches what blocks the entry, then checks that it had not changed before. `None`: it has changed since, and was not read again.
+    pub(super) async fn wait_for_change(
+        &self,
+        entry: &mut Entry,
+    ) -> Result<Option<Position>, EtcdError> {
         let watched = subjects(entry);
         if watched.is_empty() {
-            return self.position(entry).await;
+            return self.position(entry).await.map(Some);
         }
         let watches = watched.iter().map(|subject| self.store.watches.of(subject, Urgency::Waiter));
         let watches = try_join_all(watches).await;
         let position = self.position(entry).await?;
         if position != Position::Behind || subjects(entry) != watched {
-            return Ok(position);
+            return Ok(Some(position));
         }
         drop(watched);
         let Ok(watches) = watches else {
             clock::sleep(rng::jitter(PAUSE)).await;
-            return Ok(position);
+            return Ok(Some(position));
         };
-        any_event(watches).await;
+        if any_event(watches).await.is_err() {
+            // A new watch follows this read.
+            return self.position(entry).await.map(Some);
+        }
         if let Blockers::Many(pause) = entry.outlook.blockers
             && pause > Duration::ZERO
         {
             clock::sleep(pause).await;
         }
-        self.position(entry).await
+        Ok(None)
     }
 }
 
@@ -101,10 +107,9 @@ fn subjects(entry: &Entry) -> Vec<Subject> {
 }
 
 /// Waits for the first event of these watches, of which there must be at least one.
-async fn any_event(mut watches: Vec<Watch>) {
+async fn any_event(mut watches: Vec<Watch>) -> Result<(), Broken> {
     let events = watches.iter_mut().map(|watch| Box::pin(watch.event()));
-    // A broken watch is handled alike: a new one follows the next read.
-    let (Ok(()) | Err(Broken), ..) = select_all(events).await;
+    select_all(events).await.0
 }
 
 impl EtcdClient {

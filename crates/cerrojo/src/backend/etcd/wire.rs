@@ -15,7 +15,7 @@ use self::{
 };
 use super::error::{CallError, EtcdError};
 
-/// All keys with one prefix.
+/// A range of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Keys {
     start: Vec<u8>,
@@ -31,6 +31,16 @@ impl Keys {
             None => return Self { start: vec![0], end: vec![0] },
         }
         Self { start: prefix.to_vec(), end }
+    }
+
+    /// The keys before a part of this range, and those behind it.
+    pub(super) fn around(&self, part: Self) -> [Self; 2] {
+        let before = Self { start: self.start.clone(), end: part.start };
+        [before, Self { start: part.end, end: self.end.clone() }]
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        (&*self.start..&*self.end).contains(&key)
     }
 }
 
@@ -55,9 +65,14 @@ impl Compare {
         Self::equal(key, CompareTarget::Mod, TargetUnion::ModRevision(revision))
     }
 
-    /// There is none of these keys.
-    pub(super) fn none_of(keys: &Keys) -> Self {
-        Self { range_end: keys.end.clone(), ..Self::created(&keys.start, 0) }
+    /// There are such keys, and that revision has made them all; 0: there is none.
+    pub(super) fn all_created(keys: &Keys, revision: i64) -> Self {
+        Self { range_end: keys.end.clone(), ..Self::created(&keys.start, revision) }
+    }
+
+    /// There are such keys, and none was made before that revision.
+    pub(super) fn none_older(keys: &Keys, revision: i64) -> Self {
+        Self { result: CompareResult::Greater.into(), ..Self::all_created(keys, revision - 1) }
     }
 }
 

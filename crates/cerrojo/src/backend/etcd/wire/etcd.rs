@@ -189,6 +189,7 @@ pub mod compare {
     #[repr(i32)]
     pub enum CompareResult {
         Equal = 0,
+        Greater = 1,
     }
     impl CompareResult {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -198,12 +199,14 @@ pub mod compare {
         pub fn as_str_name(&self) -> &'static str {
             match self {
                 Self::Equal => "EQUAL",
+                Self::Greater => "GREATER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
         pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
             match value {
                 "EQUAL" => Some(Self::Equal),
+                "GREATER" => Some(Self::Greater),
                 _ => None,
             }
         }
