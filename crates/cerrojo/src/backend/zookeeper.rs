@@ -19,16 +19,16 @@
 //! |---|---|---|
 //! | `!store` | persistent | the store id |
 //! | `!jobs/NAME` | persistent | the record of a job's runs |
-//! | `NAME` | container | none |
-//! | `NAME/_c_OWNER-SESSION-lock-0000000007` | ephemeral | JSON: host, pid, label, `ttl_ms`, `broken`, `downgraded` |
-//! | `NAME/_c_OWNER-SESSION-lock-shared-lock-0000000008` | ephemeral | a reader's JSON; permits have `2of4` for `shared` |
+//! | `NAME` | container | none; version 1 if a grant may replace it |
+//! | `NAME/_c_OWNER-SESSION-lock-SERIAL-lock-0000000007` | ephemeral | JSON: host, pid, label, `ttl_ms`, `broken`, `downgraded` |
+//! | `NAME/_c_OWNER-SESSION-lock-SERIAL-shared-lock-0000000008` | ephemeral | a reader's JSON; permits have `2of4` for `shared` |
 //!
 //! `NAME` is percent-encoded outside `A-Z a-z 0-9 . _ -`. The last ten digits give the order. The token's upper half is
-//! the leader's epoch, and its lower half counts that leader's writes.
+//! the leader's epoch, and its lower half counts that leader's writes. `SERIAL` counts the entries of the session, so that no name is
+//! ever reused. Entries of earlier releases may have none.
 //!
 //! An ephemeral node cannot change its session. So a move replaces it, in one `multi`, by a node with the same digits
-//! and with the old `token` in its content. The new name contains the old node's `czxid`, so that no name is ever
-//! reused: `_c_OWNER-SESSION-lock-100000012-lock-0000000007`.
+//! and with the old `token` in its content.
 //!
 //! # Late requests
 //!
@@ -46,12 +46,14 @@
 //! |---|---|
 //! | An open store | 1 thread |
 //! | A session | 1 connection and about 2 pings a second; it closes after one TTL without use |
-//! | Acquiring a free lock | 1 write, or 2 if its node is missing; first 1 read for a try or a TTL above 6 s |
+//! | Acquiring a free exclusive lock | 1 write; 2 if the client guesses wrongly whether the lock's node exists |
+//! | A reader or permit, or any lock in another [`Format`] | 1 write, or 2 if its node is missing; first 1 read for a try or a TTL above 6 s |
+//! | The next task of a locker, if nobody else waits | 1 write, with the release before it |
 //! | A release | 1 write |
 //! | A downgrade | 3 round trips and 2 writes |
 //! | Waiting | 1 watch (up to 8 for permits), 1 read after each event, and 1 before the grant |
-//! | Waiting with a TTL above 6 s | 1 more transaction; the grant takes 2 or 3 more round trips |
-//! | Waiting for over a second | 1 more watch; the unused session with the lock's TTL is closed until the grant |
+//! | Waiting with a TTL above 6 s | 1 more transaction; it takes the place of that last read |
+//! | Waiting for over a second | 1 more watch; the unused session with the lock's TTL is closed until the grant, unless [waiters are ready](Builder::ready_waiters) |
 //! | Renewals | 1 heartbeat for each TTL, and 1 read for each lock |
 //!
 //! Another session is opened for each 512 KiB of node paths, or about 3,900 locks with short names. Opening one may
@@ -65,9 +67,11 @@ mod connection;
 mod dial;
 mod entry;
 mod error;
+mod free_locks;
 mod guarded;
 mod inspect;
 mod jobs;
+mod lock_nodes;
 mod notes;
 mod queue;
 mod session;

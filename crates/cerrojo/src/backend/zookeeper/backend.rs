@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     Activity, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    clock::Instant,
     net::error::StoreError,
     sessions::{Removal, SessionEnd, SessionRuntime, SessionStore, Sessions, Sharing, WAITER_TTL},
     spi::terms::lost_unless,
@@ -72,8 +73,16 @@ impl ZooKeeper {
         let sharing = config.sharing;
         let dial = Dial::new(&config).map_err(ZkError::plain)?;
         let tree = Arc::new(Tree::new(&config).map_err(ZkError::plain)?);
-        let store = ZooKeeperStore::open(dial, Arc::clone(&tree), sharing).await;
-        store.map(|store| Self::new(store, sharing)).map_err(|error| tree.error(error))
+        let first_ttl =
+            config.first_ttl.filter(|ttl| sharing == Sharing::PerTtl && ttl.get() != WAITER_TTL);
+        let begun = Instant::now();
+        let opened = ZooKeeperStore::open(dial, Arc::clone(&tree), sharing, first_ttl).await;
+        let (store, session) = opened.map_err(|error| tree.error(error))?;
+        let locks = Self::new(store, sharing);
+        if let Some((ttl, session)) = first_ttl.zip(session) {
+            locks.add_session(ttl, session, begun);
+        }
+        Ok(locks)
     }
 }
 
@@ -119,11 +128,21 @@ async fn id_or_new(connection: &Connection, tree: &Tree) -> Result<StoreId, ZkEr
 }
 
 impl ZooKeeperStore {
-    async fn open(dial: Dial, tree: Arc<Tree>, sharing: Sharing) -> Result<Self, ZkError> {
-        let connection = dial.open_first(WAITER_TTL).await?;
-        let id = id_or_new(&connection, &tree).await?;
-        let own = Mutex::new(Some(SharedConnection::new(connection)));
-        Ok(Self { dial, tree, id, own, sharing })
+    /// Also returns a session for `first_ttl`, unless that has failed: the first acquisition then finds out why.
+    async fn open(
+        dial: Dial,
+        tree: Arc<Tree>,
+        sharing: Sharing,
+        first_ttl: Option<Ttl>,
+    ) -> Result<(Self, Option<ZooKeeperSession>), ZkError> {
+        let (own, second) = dial.open_first(WAITER_TTL, first_ttl.map(Ttl::get)).await?;
+        let second_id = async { id_at(second.as_ref()?, &tree).await.ok()? };
+        let (id, second_id) = tokio::join!(id_or_new(&own, &tree), second_id);
+        let own = Mutex::new(Some(SharedConnection::new(own)));
+        let store = Self { dial, tree, id: id?, own, sharing };
+        let second = second.filter(|_| second_id == Some(store.id)).map(shared);
+        let session = second.zip(first_ttl).and_then(|(it, ttl)| store.session_on(it, ttl).ok());
+        Ok((store, session))
     }
 
     /// A new session, if the same store is still behind it. The servers have agreed on the session, so the one that serves it knows all that was
@@ -147,6 +166,14 @@ impl ZooKeeperStore {
             // The caller relies on a whole TTL from now.
             connection.beat(&self.tree).await?;
         }
+        self.session_on((shared, connection), ttl)
+    }
+
+    fn session_on(
+        &self,
+        (shared, connection): (SharedConnection, Connection),
+        ttl: Ttl,
+    ) -> Result<ZooKeeperSession, ZkError> {
         let (asked, granted) = (ttl.get(), connection.timeout());
         let ttl = Ttl::try_from(granted).ok().filter(|granted| *granted >= ttl);
         let ttl = ttl.ok_or(ZkError::TtlTooLong { asked, granted })?;
@@ -309,6 +336,15 @@ impl SessionStore for ZooKeeperStore {
 
     fn tries_without_entry(&self) -> bool {
         true
+    }
+
+    /// Joining takes two requests, and a try [one](super::free_locks).
+    fn prefers_tries(&self) -> bool {
+        self.tree.lock_nodes.are_replaced()
+    }
+
+    fn prepares_grants(&self) -> bool {
+        self.tree.has_ready_waiters
     }
 
     fn has_shares(&self) -> bool {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use zookeeper_client::{Acl, AuthId, CreateMode, Permission};
 
 use crate::{
+    Ttl,
     net::url::{self, Address, Login, Parsed, Tls, Url, checked_limit, decoded},
     sessions::Sharing,
 };
@@ -30,6 +31,9 @@ pub(super) struct Config {
     /// `None`: the default for the login.
     pub(super) acl: Option<Vec<Acl>>,
     pub(super) sharing: Sharing,
+    /// Whether a waiter keeps a session with its TTL, and so a second connection.
+    pub(super) has_ready_waiters: bool,
+    pub(super) first_ttl: Option<Ttl>,
     pub(super) call_limit: Duration,
 }
 
@@ -120,6 +124,19 @@ impl Builder {
         self.try_set(|config| Ok(Config { sharing, ..config }))
     }
 
+    /// Lets a waiter keep the session for its grant open. A hand-off after a long wait then takes 2 round trips instead of 7, but a
+    /// waiting process needs a second connection.
+    #[must_use]
+    pub fn ready_waiters(self) -> Self {
+        self.try_set(|config| Ok(Config { has_ready_waiters: true, ..config }))
+    }
+
+    /// The TTL of a lock that is acquired just after connecting. Its session is opened beside the first one, which saves 4 round trips.
+    #[must_use]
+    pub fn first_ttl(self, ttl: Ttl) -> Self {
+        self.try_set(|config| Ok(Config { first_ttl: Some(ttl), ..config }))
+    }
+
     /// How long a call may take before its outcome is unknown, 2 s by default; from 10 ms to 1 minute.
     #[must_use]
     pub fn call_limit(self, limit: Duration) -> Self {
@@ -148,9 +165,12 @@ fn parse(url: &str) -> Parsed<Config> {
         format: options.one_of("format", &Format::ALL)?,
         acl: options.take("acl").map(|text| acl(&text)).transpose()?,
         sharing: Sharing::named(options.take("sessions").as_deref())?,
+        has_ready_waiters: options.one_of("waiters", &[("lean", false), ("ready", true)])?,
+        first_ttl: None,
         call_limit: options.call_limit(CALL_LIMIT)?,
     };
-    options.nothing_left("format, acl, sessions, call_limit_ms; with TLS ca, cert, key")?;
+    options
+        .nothing_left("format, acl, sessions, waiters, call_limit_ms; with TLS ca, cert, key")?;
     Ok(config)
 }
 

@@ -6,6 +6,7 @@
 
 use std::{
     future::Future,
+    num::NonZeroU32,
     panic::AssertUnwindSafe,
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
@@ -13,8 +14,8 @@ use std::{
 
 use futures_util::FutureExt;
 use zookeeper_client::{
-    CheckWriteError, CheckWriter, Client, CreateMode, Error as Driver, OneshotWatcher, Stat,
-    StateWatcher,
+    CheckWriteError, CheckWriter, Client, CreateMode, Error as Driver, EventType, MultiWriteResult,
+    MultiWriter, OneshotWatcher, Stat, StateWatcher,
 };
 
 use super::{
@@ -45,6 +46,15 @@ pub(super) struct NewEntry {
     pub(super) node: String,
     pub(super) stat: Stat,
     pub(super) queue: Queue,
+}
+
+/// A queue, and what tells whether it has changed since.
+pub(super) struct WatchedQueue {
+    pub(super) queue: Queue,
+    /// The sequence number of the next node. Each new node raises it, also that of a move.
+    pub(super) next_number: Option<NonZeroU32>,
+    /// Tells when an entry has come or gone.
+    pub(super) watcher: OneshotWatcher,
 }
 
 /// The result of a conditional write.
@@ -387,19 +397,39 @@ impl Connection {
         Ok(removed.iter().flatten().map(|removed| u64::from(*removed)).sum())
     }
 
-    /// Replaces a node with one of this session, atomically. False: the old node has changed or gone since it was read.
+    /// Makes all changes that `add` names, or none. It is not retried.
+    pub(super) async fn transaction(
+        &self,
+        add: impl FnOnce(&mut MultiWriter<'_>) -> Result<(), Driver>,
+    ) -> Result<Vec<MultiWriteResult>, ZkError> {
+        let mut writer = self.client.new_multi_writer();
+        add(&mut writer).map_err(ZkError::Call)?;
+        let written = writer.commit();
+        self.answer(async { written.await.map_err(Driver::from) }).await
+    }
+
+    /// Replaces a node in this version with one of this session, atomically. False: the old node has changed or gone, or the next
+    /// sequence number is not `next_number`.
     pub(super) async fn take_over(
         &self,
         tree: &Tree,
-        (old, read): (&str, &Stat),
+        (old, version): (&str, i32),
         (new, note): (&str, &[u8]),
+        next_number: Option<NonZeroU32>,
     ) -> Result<bool, ZkError> {
-        let mut writer = self.client.new_multi_writer();
-        let options = tree.options(CreateMode::Ephemeral);
-        writer.add_delete(old, Some(read.version)).map_err(ZkError::Call)?;
-        writer.add_create(new, note, &options).map_err(ZkError::Call)?;
-        let written = writer.commit();
-        self.answer(async { unless_changed(written.await.map(drop).map_err(Driver::from)) }).await
+        let written = self.transaction(|writer| {
+            // A transaction cannot compare the number. But it can draw one, and delete the node that it expects.
+            if let Some(number) = next_number {
+                writer.add_create(new, &[], &tree.options(CreateMode::EphemeralSequential))?;
+                writer.add_delete(&format!("{new}{number:010}"), None)?;
+            }
+            writer.add_delete(old, Some(version))?;
+            writer.add_create(new, note, &tree.options(CreateMode::Ephemeral))
+        });
+        match written.await {
+            Err(ZkError::Call(error)) => unless_changed(Err(error)).map_err(ZkError::Call),
+            written => written.map(|_| true),
+        }
     }
 
     /// Makes all changes, if the node is there in this version, and else none.
@@ -447,17 +477,18 @@ impl Connection {
         Ok(self.answer_with_retries(watch).await?.map(|(content, _, watcher)| (content, watcher)))
     }
 
-    /// The queue, and a watcher that tells when an entry has come or gone. `None`: the lock's node is not there.
-    pub(super) async fn watch_queue(
-        &self,
-        lock: &str,
-    ) -> Result<Option<(Queue, OneshotWatcher)>, ZkError> {
+    /// `None`: the lock's node is not there.
+    pub(super) async fn watch_queue(&self, lock: &str) -> Result<Option<WatchedQueue>, ZkError> {
         let watch = || {
-            let watched = self.client.list_and_watch_children(lock);
+            let watched = self.client.get_and_watch_children(lock);
             async { found(watched.await) }
         };
-        let watched = self.answer_with_retries(watch).await?;
-        Ok(watched.map(|(nodes, watcher)| (Queue::of(nodes), watcher)))
+        Ok(self.answer_with_retries(watch).await?.map(|(nodes, stat, watcher)| {
+            // The servers report the count of creations and deletions, and number nodes by the creations alone.
+            let twice = u32::try_from(i64::from(stat.cversion) + i64::from(stat.num_children));
+            let next_number = twice.ok().and_then(|twice| NonZeroU32::new(twice / 2));
+            WatchedQueue { queue: Queue::of(nodes), next_number, watcher }
+        }))
     }
 
     /// Watches a node, and reads the queue in the same round trip.
@@ -491,10 +522,10 @@ pub(super) async fn until_ended(mut states: StateWatcher) {
 }
 
 /// Waits for an event of the node, or the end of the session.
-pub(super) async fn next_event(watcher: OneshotWatcher) -> Result<(), ZkError> {
+pub(super) async fn next_event(watcher: OneshotWatcher) -> Result<EventType, ZkError> {
     // The driver panics if its task has ended with its runtime.
     let event = AssertUnwindSafe(watcher.changed()).catch_unwind().await;
-    event.map(drop).map_err(|_| CallError::SessionEnded.into())
+    event.map(|event| event.event_type).map_err(|_| CallError::SessionEnded.into())
 }
 
 /// False: the node has children.

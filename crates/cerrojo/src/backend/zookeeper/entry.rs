@@ -1,6 +1,9 @@
 //! Our entry in a lock's queue, and its position there.
 
-use std::{fmt, num::NonZeroU64};
+use std::{
+    fmt,
+    num::{NonZeroU32, NonZeroU64},
+};
 
 use super::{connection::Connection, error::ZkError, notes::read_downgrade, queue::Queue};
 use crate::{
@@ -23,6 +26,8 @@ pub struct Entry {
     pub(super) number: NonZeroU64,
     /// Whether only the first entry was watched.
     is_next: bool,
+    /// The queue's next sequence number at the last read, once the only entry that was ahead then has been deleted.
+    pub(super) unless_grown: Option<NonZeroU32>,
     /// Whether the last read has found the mark of an operator who removes the waiter.
     pub(super) is_dismissed: bool,
 }
@@ -43,6 +48,7 @@ impl Entry {
             outlook: Outlook::unknown(),
             number,
             is_next: false,
+            unless_grown: None,
             is_dismissed: false,
         }
     }

@@ -19,24 +19,17 @@ pub(super) fn prefix(owner: OwnerId, session: SessionNumber) -> String {
     format!("_c_{}-{session:016x}-lock-", owner.to_hex())
 }
 
-/// A new entry's name before its sequence number. The share is in the name, so that one list of the queue decides a
-/// grant. It stands behind the first `-lock-`, where a 0.1.0 (9c80fe4) client stops reading, and before the last, where
-/// Curator and kazoo begin.
-pub(super) fn new_name(prefix: &str, share: Share) -> String {
-    match encode_share(share).strip_prefix('-') {
-        Some(share) => format!("{prefix}{share}-lock-"),
-        None => prefix.to_owned(),
-    }
+/// A new entry's name before its sequence number. `serial` counts the session's entries: names never repeat, so a late request does
+/// nothing. The share is in the name, so that one list of the queue decides a grant.
+///
+/// Both stand behind the first `-lock-`, where a 0.1.0 (9c80fe4) client stops reading, and before the last, where Curator and kazoo begin.
+pub(super) fn new_name(prefix: &str, serial: u64, share: Share) -> String {
+    format!("{prefix}{serial:x}{}-lock-", encode_share(share))
 }
 
-/// The name of the entry that replaces the one from transaction `replaced`. Names never repeat, so a late request does
-/// nothing.
-pub(super) fn successor(
-    (owner, session): (OwnerId, SessionNumber),
-    (old, replaced): (&str, i64),
-) -> String {
-    let (share, digits) = (encode_share(asked_share(old)), digits(old).unwrap_or_default());
-    format!("{}{replaced:x}{share}-lock-{digits}", prefix(owner, session))
+/// The name of the entry that replaces `old` in a move.
+pub(super) fn successor(prefix: &str, serial: u64, old: &str) -> String {
+    new_name(prefix, serial, asked_share(old)) + digits(old).unwrap_or_default()
 }
 
 /// The share that an entry has asked for. Another program's is exclusive.
@@ -104,7 +97,7 @@ impl Queue {
 
     /// Adds an entry that is not made yet, and returns its name.
     pub(super) fn suppose(&mut self, prefix: &str, share: Share) -> String {
-        let node = new_name(prefix, share) + &"0".repeat(DIGITS);
+        let node = new_name(prefix, 0, share) + &"0".repeat(DIGITS);
         self.entries.push(node.clone());
         node
     }
@@ -234,9 +227,9 @@ mod tests {
         let most = Share::permits(Share::HOLDERS_MAX, Share::HOLDERS_MAX).unwrap();
         for share in [Share::Exclusive, Share::Shared, most] {
             for digits in ["0000000001", "-2147483648"] {
-                let first = format!("{}{digits}", new_name(&prefix(owner, 7), share));
-                let moved = successor((owner, 8), (&first, i64::MAX));
-                for node in [&first, &moved, &successor((owner, 7), (&moved, 9))] {
+                let first = format!("{}{digits}", new_name(&prefix(owner, 7), 1, share));
+                let moved = successor(&prefix(owner, 8), u64::MAX, &first);
+                for node in [&first, &moved, &successor(&prefix(owner, 7), 9, &moved)] {
                     assert_eq!((asked_share(node), owner_of(node)), (share, Some(owner)));
                     assert_eq!(node.rsplit_once("-lock-").map(|(_, it)| it), Some(digits));
                     assert_eq!(queue(&[node]).same_as(&first), Some(node.as_str()));
@@ -252,8 +245,8 @@ mod tests {
         let owner = OwnerId::random();
         for digits in ["0000000001", "-000000001", "-2147483648"] {
             let first = format!("{}{digits}", prefix(owner, 7));
-            let moved = successor((owner, 8), (&first, 0x12_0000_0001));
-            let back = successor((owner, 7), (&moved, 0x12_0000_0002));
+            let moved = successor(&prefix(owner, 8), 1, &first);
+            let back = successor(&prefix(owner, 7), 2, &moved);
             assert_ne!(back, first);
             for node in [&first, &moved, &back] {
                 assert_eq!((owner_of(node), super::digits(node)), (Some(owner), Some(digits)));

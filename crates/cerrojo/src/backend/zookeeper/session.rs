@@ -2,7 +2,7 @@
 
 use std::{
     future::Future,
-    num::NonZeroU64,
+    num::{NonZeroU32, NonZeroU64},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -24,7 +24,9 @@ use super::{
 use crate::{
     LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
-    sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, SessionRuntime},
+    sessions::{
+        Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, SessionRuntime, Swap,
+    },
     spi::{Admission, Request, note::Note, other_total},
 };
 
@@ -34,7 +36,7 @@ const TRIES_MAX: usize = 5;
 /// A session of a [`ZooKeeperStore`](super::ZooKeeperStore), with a connection of its own.
 #[derive(Debug)]
 pub struct ZooKeeperSession {
-    tree: Arc<Tree>,
+    pub(super) tree: Arc<Tree>,
     connection: SharedConnection,
     number: queue::SessionNumber,
     states: StateWatcher,
@@ -42,10 +44,21 @@ pub struct ZooKeeperSession {
     reads: Batcher<Box<str>, Result<Option<Content>, ZkError>>,
     /// When the last request that reached the leader was sent.
     last_heartbeat: AtomicU64,
+    /// How many entries it has named.
+    serial: AtomicU64,
+}
+
+/// The result of an attempt to take a lock in one request.
+pub(super) enum Taken {
+    By(Entry),
+    /// The leader has found other nodes in the lock's node.
+    InUse,
+    /// Nothing was done, for another reason.
+    Not,
 }
 
 /// The id of the transaction that created a node. These ids rise across leader changes.
-fn created(stat: &Stat) -> Result<NonZeroU64, ZkError> {
+pub(super) fn created(stat: &Stat) -> Result<NonZeroU64, ZkError> {
     let number = u64::try_from(stat.czxid).ok().and_then(NonZeroU64::new);
     number.ok_or_else(|| {
         CallError::Answer(format!("a node has the invalid creation zxid {}", stat.czxid)).into()
@@ -69,8 +82,12 @@ fn no_answer<T>() -> Result<T, ZkError> {
     Err(CallError::Answer("none".to_owned()).into())
 }
 
-fn is_unbroken(content: Option<&Content>) -> Result<bool, ZkError> {
-    Ok(content.map(unbroken).transpose()?.flatten().is_some())
+/// Whether the entry exists and is not broken. Records an operator's mark, which a waiter that is first may have too.
+fn is_unbroken(entry: &mut Entry, content: Option<Content>) -> Result<bool, ZkError> {
+    let Some(content) = content else { return Ok(false) };
+    let stands = unbroken(&content)?.is_some();
+    entry.is_dismissed = !stands && Note::is_dismissal(&content.0);
+    Ok(stands)
 }
 
 impl ZooKeeperSession {
@@ -83,7 +100,8 @@ impl ZooKeeperSession {
         let now = connection.get().ok_or(CallError::SessionEnded)?;
         let (number, states) = (now.number(), now.states());
         let (reads, last_heartbeat) = (Batcher::new(runtime.clone()), AtomicU64::new(0));
-        Ok(Self { tree, connection, number, states, ttl, reads, last_heartbeat })
+        let serial = AtomicU64::new(0);
+        Ok(Self { tree, connection, number, states, ttl, reads, last_heartbeat, serial })
     }
 
     pub(super) fn connection(&self) -> Result<Connection, ZkError> {
@@ -91,7 +109,7 @@ impl ZooKeeperSession {
     }
 
     /// An answer from the leader also counts as a heartbeat.
-    async fn as_heartbeat<T>(
+    pub(super) async fn as_heartbeat<T>(
         &self,
         asking: impl Future<Output = Result<T, ZkError>>,
     ) -> Result<T, ZkError> {
@@ -105,11 +123,54 @@ impl ZooKeeperSession {
         answer.map_err(|error| self.tree.error(error.of_session()))
     }
 
-    /// What the queue says to a request before that has an entry. Our server's word is enough to go on, but not to refuse.
-    async fn admission(&self, request: &Request) -> Result<Admission, ZkError> {
+    fn next_serial(&self) -> u64 {
+        self.serial.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A name for an entry of this request, before its sequence number.
+    pub(super) fn new_name(&self, request: &Request) -> String {
+        let prefix = queue::prefix(request.owner(), self.number);
+        queue::new_name(&prefix, self.next_serial(), request.share())
+    }
+
+    /// The content of this request's entry.
+    pub(super) fn new_note(&self, request: &Request) -> Note {
+        let identity = request.identity();
+        let mut note =
+            if request.is_waiting() { Note::of_waiter(identity) } else { Note::new(identity) };
+        note.ttl_ms = Some(self.ttl_ms());
+        note
+    }
+
+    /// Makes an entry for a request that does not wait, unless the queue refuses it. The answer has come from the leader.
+    async fn try_enter(
+        &self,
+        request: &Request,
+    ) -> Result<Result<(Entry, Position), Admission>, ZkError> {
+        let (is_settled, lost) = match self.take_if_free(None, request).await {
+            Ok(Taken::By(entry)) => return Ok(Ok((entry, Position::First))),
+            Ok(taken) => (matches!(taken, Taken::InUse), None),
+            // The queue shows whether it was done.
+            Err(error) if error.is_connection_loss() => (false, Some(error)),
+            Err(error) => return Err(error),
+        };
+        let in_steps = async {
+            match self.admission(request, is_settled).await? {
+                Admission::Enter => self.make(request).await.map(Ok),
+                refusal => Ok(Err(refusal)),
+            }
+        };
+        let entered = Box::pin(in_steps).await;
+        entered.map_err(|error| lost.filter(|_| error.is_certain()).unwrap_or(error))
+    }
+
+    /// What the queue says to a request before that has an entry. Our server's word is enough to go on. It is enough to refuse only
+    /// if the queue `is_settled`: the leader has just answered a write of this session.
+    async fn admission(&self, request: &Request, is_settled: bool) -> Result<Admission, ZkError> {
         let (connection, lock) = (self.connection()?, self.tree.lock(request.name()));
         match self.admission_by(&connection, request, connection.local_queue(&lock).await?).await? {
             Admission::Enter => Ok(Admission::Enter),
+            refusal if is_settled => Ok(refusal),
             _ => {
                 self.admission_by(
                     &connection,
@@ -150,12 +211,9 @@ impl ZooKeeperSession {
         let lock = self.tree.lock(request.name());
         let prefix = queue::prefix(request.owner(), self.number);
         let before = self.tree.highest();
-        let NewEntry { node, stat, queue } =
-            self.make_in(&connection, &lock, &prefix, request).await?;
+        let NewEntry { node, stat, queue } = self.make_in(&connection, &lock, request).await?;
         let mut entry = Entry::new(&lock, &node, created(&stat)?, request.share());
-        if !self.tree.rises(before, entry.number) {
-            return Err(ZkError::AnotherStore(self.tree.root.clone()));
-        }
+        self.tree.check_rise(before, entry.number)?;
         if let [first, again @ ..] = &queue.with(&prefix)[..]
             && *first != node
         {
@@ -176,15 +234,9 @@ impl ZooKeeperSession {
         &self,
         connection: &Connection,
         lock: &str,
-        prefix: &str,
         request: &Request,
     ) -> Result<NewEntry, ZkError> {
-        let identity = request.identity();
-        let mut note =
-            if request.is_waiting() { Note::of_waiter(identity) } else { Note::new(identity) };
-        note.ttl_ms = Some(self.ttl_ms());
-        let note = note.to_bytes();
-        let name = queue::new_name(prefix, request.share());
+        let (name, note) = (self.new_name(request), self.new_note(request).to_bytes());
         let what = (lock, name.as_str(), note.as_slice());
         let mut above = None;
         for _ in 0..TRIES_MAX {
@@ -226,16 +278,11 @@ impl ZooKeeperSession {
             if content.as_ref().is_some_and(|(content, _)| is_downgraded(content)) {
                 entry.share = Share::Shared;
             }
-            return Ok(if is_unbroken(content.as_ref())? {
-                Position::First
-            } else {
-                Position::Gone
-            });
+            return Ok(if is_unbroken(entry, content)? { Position::First } else { Position::Gone });
         }
         let (lock, _) = entry.parts();
         let (queue, content) = self.as_heartbeat(connection.queue_with(lock, entry.path())).await?;
-        if !is_unbroken(content.as_ref())? {
-            entry.is_dismissed = content.is_some_and(|(content, _)| Note::is_dismissal(&content));
+        if !is_unbroken(entry, content)? {
             return Ok(Position::Gone);
         }
         position_in(&connection, entry, queue).await
@@ -307,13 +354,43 @@ impl ZooKeeperSession {
         }
         let Some(content) = content else { return Ok(false) };
         let Some((mut note, number)) = unbroken(&content)? else { return Ok(false) };
-        let Some(owner) = queue::owner_of(entry.parts().1) else { return Ok(false) };
-        (note.token, note.ttl_ms) = (Some(number), Some(self.ttl_ms()));
-        let (lock, node) = entry.parts();
-        let node = queue::successor((owner, self.number), (node, content.1.czxid));
+        note.token = Some(number);
+        self.move_here(entry, (content.1.version, note), None).await
+    }
+
+    /// Moves a waiter's entry without reading it. An entry that nobody has written to has version 0, so an operator's mark makes
+    /// the move fail.
+    async fn take_if_first(&self, entry: &mut Entry, request: &Request) -> Result<bool, ZkError> {
+        let mut note = self.new_note(request);
+        note.token = Some(entry.number);
+        if let Some(number) = entry.unless_grown.take()
+            && self.move_here(entry, (0, note.clone()), Some(number)).await?
+        {
+            entry.outlook = Outlook::holding();
+            return Ok(true);
+        }
+        if !entry.outlook.holds() {
+            let queue = self.connection()?.local_queue(entry.parts().0).await?;
+            entry.position(&queue);
+        }
+        Ok(entry.outlook.holds() && self.move_here(entry, (0, note), None).await?)
+    }
+
+    /// The write of a move, with the conditions of [`Connection::take_over`].
+    async fn move_here(
+        &self,
+        entry: &mut Entry,
+        (version, mut note): (i32, Note),
+        next_number: Option<NonZeroU32>,
+    ) -> Result<bool, ZkError> {
+        let (connection, (lock, node)) = (self.connection()?, entry.parts());
+        let Some(owner) = queue::owner_of(node) else { return Ok(false) };
+        note.ttl_ms = Some(self.ttl_ms());
+        let node = queue::successor(&queue::prefix(owner, self.number), self.next_serial(), node);
         let new = format!("{lock}/{node}");
         let new = (&*new, &*note.to_bytes());
-        let is_taken = match connection.take_over(&self.tree, (old, &content.1), new).await {
+        let taking = connection.take_over(&self.tree, (entry.path(), version), new, next_number);
+        let is_taken = match self.as_heartbeat(taking).await {
             // Perhaps only the answer was lost. The request cannot take effect after this read.
             Err(error) if !error.is_certain() => {
                 let queue = connection.settled_queue(&self.tree, lock).await?;
@@ -358,21 +435,26 @@ impl Session for ZooKeeperSession {
         self.convert(connection.beat(&self.tree).await)
     }
 
+    /// The driver leaves Nagle's algorithm on, so a heartbeat beside a write would often wait for the write's answer.
+    fn counts_writes_as_heartbeats(&self) -> bool {
+        true
+    }
+
     async fn ended(&self) {
         until_ended(self.states.clone()).await;
     }
 
     async fn enter(&self, request: &Request) -> Result<Option<(Entry, Position)>> {
-        if !request.is_waiting() {
-            match self.convert(Box::pin(self.admission(request)).await)? {
-                Admission::Enter => {}
-                Admission::Wait => return Ok(None),
-                Admission::OtherTotal(total) => {
-                    return Err(other_total(request.name(), request.share(), total));
-                }
+        let entered = match request.is_waiting() {
+            true => self.as_heartbeat(Box::pin(self.make(request))).await.map(Ok),
+            false => self.as_heartbeat(Box::pin(self.try_enter(request))).await,
+        };
+        match self.convert(entered)? {
+            Err(Admission::OtherTotal(total)) => {
+                Err(other_total(request.name(), request.share(), total))
             }
+            entered => Ok(entered.ok()),
         }
-        self.convert(Box::pin(self.make(request)).await).map(Some)
     }
 
     async fn find(&self, name: &LockName, owner: OwnerId) -> Result<Option<FoundEntry<Entry>>> {
@@ -402,6 +484,19 @@ impl Session for ZooKeeperSession {
         }
     }
 
+    async fn turn(&self, entry: &mut Entry) -> Result<Option<Position>> {
+        // Without a session that is ready, a holder's move would make the waiter take a connection for nothing.
+        let position = match self.tree.has_ready_waiters && entry.is_next() {
+            true => Box::pin(self.wait_as_next(entry)).await,
+            false => Box::pin(self.wait_for_predecessor(entry)).await.map(Some),
+        };
+        Ok(self.convert(position)?.filter(|position| *position != Position::First))
+    }
+
+    async fn take_first(&self, entry: &mut Entry, request: &Request) -> Result<bool> {
+        self.convert(self.take_if_first(entry, request).await)
+    }
+
     fn dismissal(&self, entry: &Entry) -> Dismissal {
         Box::pin(notes::until_dismissed(self.connection.clone(), entry.path().into()))
     }
@@ -428,7 +523,15 @@ impl Session for ZooKeeperSession {
 
     async fn leave(&self, entry: &Entry) -> Result<bool> {
         let connection = self.convert(self.connection())?;
+        self.tree.lock_nodes.note_use(entry.parts().0);
         self.convert(connection.remove(entry.path()).await)
+    }
+
+    async fn swap(&self, entry: &Entry, next: &Request) -> Result<Swap<Entry>> {
+        Ok(match self.convert(self.take_if_free(Some(entry), next).await)? {
+            Taken::By(entry) => Swap::To(entry),
+            Taken::InUse | Taken::Not => Swap::Stays,
+        })
     }
 
     async fn withdraw(&self, name: &LockName, owner: OwnerId) -> Result<bool> {

@@ -10,6 +10,7 @@ use zookeeper_client::{Acl, Acls, CreateMode, CreateOptions};
 use super::{
     config::{Config, Format},
     error::{CallError, ZkError},
+    lock_nodes::LockNodes,
 };
 use crate::{Error, LockName, net::error::StoreError, sessions::encode_name};
 
@@ -23,6 +24,8 @@ pub(super) struct Tree {
     endpoint: String,
     pub(super) root: String,
     pub(super) format: Format,
+    pub(super) has_ready_waiters: bool,
+    pub(super) lock_nodes: LockNodes,
     acl: Vec<Acl>,
     /// The greatest number of a transaction that was seen.
     highest: AtomicU64,
@@ -32,7 +35,9 @@ impl Tree {
     pub(super) fn new(config: &Config) -> Result<Self, ZkError> {
         let (endpoint, root) = (config.servers.clone(), config.root.clone());
         let acl = config.acl().map_err(CallError::Config)?;
-        Ok(Self { endpoint, root, format: config.format, acl, highest: AtomicU64::new(0) })
+        let (format, has_ready_waiters) = (config.format, config.has_ready_waiters);
+        let (lock_nodes, highest) = (LockNodes::new(format), AtomicU64::new(0));
+        Ok(Self { endpoint, root, format, has_ready_waiters, lock_nodes, acl, highest })
     }
 
     pub(super) fn error(&self, error: ZkError) -> Error {
@@ -62,10 +67,12 @@ impl Tree {
         self.highest.load(Ordering::Acquire)
     }
 
-    /// Whether a transaction id is above all ids from before its request. If not, the servers' data were restored.
-    pub(super) fn rises(&self, before: u64, number: NonZeroU64) -> bool {
+    /// Checks that a transaction id is above all ids from before its request. If not, the servers' data were restored.
+    pub(super) fn check_rise(&self, before: u64, number: NonZeroU64) -> Result<(), ZkError> {
         self.highest.fetch_max(number.get(), Ordering::AcqRel);
-        number.get() > before
+        (number.get() > before)
+            .then_some(())
+            .ok_or_else(|| ZkError::AnotherStore(self.root.clone()))
     }
 
     /// The options for a new node with this mode.

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::{select_all, try_join_all};
+use zookeeper_client::EventType;
 
 use super::{
-    connection::next_event,
+    connection::{WatchedQueue, next_event},
     entry::{Entry, position_in},
     error::ZkError,
     notes::is_downgraded,
@@ -45,6 +46,39 @@ impl ZooKeeperSession {
         Ok(entry.position(&queue))
     }
 
+    /// Waits for the predecessor of an exclusive entry that has only that one ahead. `None`: it has been deleted, by a release or a
+    /// move. A move makes a node, so the entry is first unless the queue's next sequence number has grown. Each new entry ends the
+    /// wait, so that the number is read again.
+    pub(super) async fn wait_as_next(
+        &self,
+        entry: &mut Entry,
+    ) -> Result<Option<Position>, ZkError> {
+        let (connection, watched) = (self.connection()?, entry.blockers());
+        let Some(before) = watched.first() else { return Ok(Some(Position::Behind)) };
+        let (before, queue) =
+            tokio::try_join!(connection.watch(before), connection.watch_queue(entry.parts().0))?;
+        drop(connection);
+        let Some(WatchedQueue { queue, next_number, watcher }) = queue else {
+            return Ok(Some(Position::Gone));
+        };
+        let position = entry.position(&queue);
+        drop(queue);
+        let Some((_, before)) = before.filter(|_| entry.is_next() && entry.blockers() == watched)
+        else {
+            return Ok(Some(position));
+        };
+        let event = tokio::select! {
+            biased;
+            event = next_event(before) => event?,
+            event = next_event(watcher) => return event.map(|_| Some(position)),
+        };
+        if event != EventType::NodeDeleted {
+            return Ok(Some(position));
+        }
+        entry.unless_grown = next_number;
+        Ok(None)
+    }
+
     /// The position of a waiter that may enter. The list of the queue does not show an operator's mark, so this reads
     /// the entry.
     pub(super) async fn unless_dismissed(&self, entry: &mut Entry) -> Result<Position, ZkError> {
@@ -81,12 +115,12 @@ impl ZooKeeperSession {
                 None => return Ok(()),
             }
         }
-        if events.is_empty() { Ok(()) } else { select_all(events).await.0 }
+        if events.is_empty() { Ok(()) } else { select_all(events).await.0.map(drop) }
     }
 
     async fn wait_for_queue(&self, entry: &mut Entry) -> Result<(), ZkError> {
         let watched = self.connection()?.watch_queue(entry.parts().0).await?;
-        let Some((queue, watcher)) = watched else { return Ok(()) };
+        let Some(WatchedQueue { queue, watcher, .. }) = watched else { return Ok(()) };
         let is_behind = entry.position(&queue) == Position::Behind;
         drop(queue);
         if is_behind && let Blockers::Many(pause) = entry.outlook.blockers {
