@@ -10,8 +10,10 @@ pub mod network;
 pub mod overtaken;
 pub mod queue;
 pub mod renewals;
+pub mod round_trips;
 pub mod sessions;
 pub mod shares;
+pub mod shortcuts;
 mod site;
 mod store;
 
@@ -94,6 +96,25 @@ pub fn tests<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         network::a_lost_reply_leaves_one_entry_and_later_none(site, rounds)
     }));
     all
+}
+
+/// The tests of the grants in one step, and of their round trips.
+pub fn fast_paths<S: Store>(sites: &Sites<S>) -> Vec<Trial> {
+    named![|name, proof| sites.single(name, proof);
+        round_trips::a_hand_off_after_a_long_wait_takes_two_round_trips,
+        round_trips::a_warm_acquire_and_a_release_take_one_round_trip_each,
+        round_trips::an_acquire_after_a_pause_takes_one_round_trip,
+        round_trips::a_cold_start_takes_few_round_trips,
+        round_trips::a_swap_takes_one_round_trip,
+        shortcuts::a_swap_that_arrives_after_the_next_release_does_nothing,
+        shortcuts::a_swap_that_is_cut_leaves_one_entry,
+        shortcuts::the_entry_of_an_unanswered_swap_is_not_left_behind,
+        shortcuts::a_swap_gives_the_lock_a_new_owner_and_a_greater_token,
+        shortcuts::a_swap_lets_a_waiter_in_and_leaves_no_entry,
+        shortcuts::a_swap_ends_a_broken_hold_and_leaves_the_next_holder_alone,
+        shortcuts::tries_in_one_session_exclude_each_other,
+        shortcuts::the_next_waiter_stays_in_its_session_when_the_holder_moves,
+    ]
 }
 
 /// The tests in which several clients use one owner id, or a request arrives after its own retry.

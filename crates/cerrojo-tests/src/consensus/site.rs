@@ -24,13 +24,15 @@ use crate::{
 pub struct Sites<S: Store> {
     /// The shared cluster, which no test breaks.
     calm: Arc<Shared<Servers<S>>>,
+    /// The shared single server, which no test breaks.
+    single: Arc<Shared<Servers<S>>>,
     /// Held by a test that has a cluster of its own. A small machine can run only one such test at a time.
     one_at_a_time: Arc<Mutex<()>>,
 }
 
 impl<S: Store> Default for Sites<S> {
     fn default() -> Self {
-        Self { calm: Arc::default(), one_at_a_time: Arc::default() }
+        Self { calm: Arc::default(), single: Arc::default(), one_at_a_time: Arc::default() }
     }
 }
 
@@ -43,6 +45,16 @@ impl<S: Store> Sites<S> {
     ) -> Trial {
         let start = || S::start_cluster().map(Box::new).map(Servers::Three);
         test_on(&self.calm, name, start, move |servers| proof(Site::on(servers)))
+    }
+
+    /// A test that breaks no server, and needs only one.
+    pub fn single<W: Future<Output = Outcome>>(
+        &self,
+        name: &str,
+        proof: impl FnOnce(Site<S>) -> W + Send + 'static,
+    ) -> Trial {
+        let start = || S::start_server().map(Servers::One);
+        test_on(&self.single, name, start, move |servers| proof(Site::on(servers)))
     }
 
     /// A test that may do to its three servers what it wants.

@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use cerrojo::{
-    Claim, FencingToken, Locker, Result,
+    Claim, FencingToken, Locker, Result, Ttl,
     spi::{Backend, Lease},
 };
 
@@ -28,6 +28,10 @@ pub trait Store: Sized + 'static {
     const GRAIN: Duration;
     /// The connections of one locker whose locks have one TTL.
     const CONNECTIONS_MAX: u64;
+    /// The round trips from [`Self::connect_for`] to the first grant.
+    const COLD_START: u32;
+    /// The options with which a waiter keeps the session for its grant.
+    const READY_WAITERS: &str;
 
     fn start_server() -> io::Result<Self::Server>;
     fn start_cluster() -> io::Result<Self::Cluster>;
@@ -54,6 +58,11 @@ pub trait Store: Sized + 'static {
     async fn is_written(servers: &Servers<Self>, root: &str, name: &str) -> Outcome<bool>;
     /// Replaces the note in the first entry of the lock, as another program would.
     async fn replace_first_note(servers: &Servers<Self>, root: &str, note: &str) -> Outcome;
+
+    /// Connects for a first lock with this TTL.
+    async fn connect_for(url: &str, _: Ttl) -> Result<Self::Backend> {
+        Self::connect(url).await
+    }
 
     /// A locker with sessions of its own.
     async fn open(url: &str) -> Result<Locker<Self::Backend>> {

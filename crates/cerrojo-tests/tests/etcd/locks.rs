@@ -6,10 +6,11 @@ mod site;
 mod store;
 mod tools;
 
-use cerrojo_tests::{Group, named, test};
+use cerrojo_tests::{Group, consensus, named, test};
 use libtest_mimic::Trial;
 
 use self::site::Shared;
+use crate::faults::site::Sites;
 
 fn all(shared: &Shared) -> Vec<Trial> {
     let mut all = named![|name, proof| shared.test(name, proof);
@@ -45,6 +46,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         store::a_cluster_that_has_no_leader_yet_is_waited_for,
         store::a_frozen_member_is_soon_left,
     ]);
+    all.extend(consensus::fast_paths(&Sites::default()));
     all
 }
 

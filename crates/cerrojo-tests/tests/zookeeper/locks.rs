@@ -1,6 +1,7 @@
 //! The behaviour that only the ZooKeeper store has, such as its queue with Curator and kazoo, and its limits on
 //! connections.
 
+mod free_locks;
 mod guarded;
 mod late;
 mod other_clients;
@@ -8,10 +9,11 @@ mod servers;
 mod sessions;
 mod site;
 
-use cerrojo_tests::{Group, named, test};
+use cerrojo_tests::{Group, consensus, named, test};
 use libtest_mimic::Trial;
 
 use self::site::Shared;
+use crate::faults::site::Sites;
 
 fn all(shared: &Shared) -> Vec<Trial> {
     let mut all = named![|name, proof| shared.test(name, proof);
@@ -20,6 +22,8 @@ fn all(shared: &Shared) -> Vec<Trial> {
         other_clients::a_lock_of_another_program_is_shown_and_can_be_broken_at_once_only,
         other_clients::whoever_writes_into_an_entry_breaks_it,
         other_clients::empty_nodes_are_removed_unless_others_need_them,
+        free_locks::a_grant_replaces_only_a_node_that_a_grant_has_made,
+        free_locks::a_user_who_may_not_write_nodes_gets_locks,
         guarded::the_holder_writes_all_or_nothing,
         guarded::a_guarded_write_that_is_too_large_is_invalid,
         guarded::the_node_of_a_lock_that_was_waited_for_stays,
@@ -56,6 +60,11 @@ fn all(shared: &Shared) -> Vec<Trial> {
         servers::connect_outlasts_a_moment_without_a_free_connection,
         servers::local_sessions_are_refused_by_the_name_of_the_setting,
     ]);
+    let sites = Sites::default();
+    all.extend(named![|name, proof| sites.single(name, proof);
+        sessions::a_waiter_with_one_connection_opens_a_session_for_its_grant,
+    ]);
+    all.extend(consensus::fast_paths(&sites));
     all
 }
 

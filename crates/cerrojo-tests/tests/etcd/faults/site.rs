@@ -51,6 +51,9 @@ impl Store for TestedEtcd {
     const GRAIN: Duration = Duration::from_millis(500);
     /// The most connections that one locker may have open.
     const CONNECTIONS_MAX: u64 = 3;
+    /// TCP's handshake, the store's id, the lease and the entry.
+    const COLD_START: u32 = 4;
+    const READY_WAITERS: &str = "";
 
     fn start_server() -> io::Result<Server> {
         builder().start()

@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use cerrojo::{
-    Claim, Locker,
+    Claim, Locker, Ttl,
     backend::zookeeper::{HeldNode, Writes, ZooKeeper},
 };
 use cerrojo_testbed::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer};
@@ -48,6 +48,9 @@ impl Store for TestedZooKeeper {
     const GRAIN: Duration = Duration::from_millis(200);
     /// One connection for the session of the locks, and one for waiting and listing.
     const CONNECTIONS_MAX: u64 = 2;
+    /// TCP's handshake, the session, the driver's first ping, the store's id and the entry.
+    const COLD_START: u32 = 5;
+    const READY_WAITERS: &str = "waiters=ready";
 
     fn start_server() -> io::Result<Server> {
         builder().start()
@@ -78,6 +81,10 @@ impl Store for TestedZooKeeper {
 
     async fn connect(url: &str) -> cerrojo::Result<ZooKeeper> {
         connect(url).await
+    }
+
+    async fn connect_for(url: &str, ttl: Ttl) -> cerrojo::Result<ZooKeeper> {
+        connected(|| ZooKeeper::builder(url).first_ttl(ttl).connect()).await
     }
 
     async fn until_complete(servers: &Servers<Self>) -> Outcome {

@@ -5,9 +5,14 @@ use cerrojo::{
     sessions::{Session, SessionEnd, SessionStore},
     spi::Request,
 };
-use cerrojo_tests::{LONG, Outcome, batched_renewals, consensus::forks, millis, ttl};
+use cerrojo_tests::{
+    LONG, Outcome, batched_renewals,
+    consensus::{forks, round_trips},
+    millis, ttl,
+};
 
 use super::site::{NAME, Site};
+use crate::faults;
 
 /// A TTL that is too short is rounded up. One that is too long is refused with the name of the setting.
 // Proves: safe-setup
@@ -35,6 +40,14 @@ pub(crate) async fn the_next_session_for_waiters_is_another_one(site: Site) -> O
     let queue = site.queue().await?;
     let [first, second] = &queue[..] else { return Err(format!("{queue:?}").into()) };
     assert_ne!(first.split('-').nth(1), second.split('-').nth(1));
+    Ok(())
+}
+
+/// The notification, the list, four round trips for the session, and the move.
+pub(crate) async fn a_waiter_with_one_connection_opens_a_session_for_its_grant(
+    site: faults::site::Site,
+) -> Outcome {
+    assert_eq!(round_trips::of_a_hand_off(&site, "", 7).await?, 7);
     Ok(())
 }
 
