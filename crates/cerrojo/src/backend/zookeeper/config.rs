@@ -132,6 +132,8 @@ impl Builder {
     }
 
     /// The TTL of a lock that is acquired just after connecting. Its session is opened beside the first one, which saves 4 round trips.
+    ///
+    /// Leave it out if the machine's processes can reach `maxClientCnxns`: their attempts can then keep a holder from getting a connection.
     #[must_use]
     pub fn first_ttl(self, ttl: Ttl) -> Self {
         self.try_set(|config| Ok(Config { first_ttl: Some(ttl), ..config }))
