@@ -2,9 +2,8 @@
 
 use std::{
     io::{Read, Write},
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Stdio},
-    rc::Rc,
     time::Duration,
 };
 
@@ -38,35 +37,39 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 struct Counted {
     store: Running,
     proxies: Vec<Proxy>,
+    /// The end of the URL.
+    options: &'static str,
 }
 
 pub(super) fn question(args: &Args) -> Result<Question> {
     let mut question = Question::new(args, "round-trips", ASKS)?;
-    let folder = Rc::new(question.folder.path().to_owned());
+    let folder = question.folder.path().to_owned();
     for store in args.stores().filter(|store| store.has_server()) {
-        let start = |folder: &Rc<PathBuf>| {
-            let folder = Rc::clone(folder);
-            move || Counted::start(store, &folder)
-        };
-        let (of_library, name) = (start(&folder), store.name());
-        question.add_in(name, "the library", Vec::new(), move || of_library()?.of_library());
+        let ready = (store == Store::ZooKeeper).then_some("?waiters=ready");
+        for options in [""].into_iter().chain(ready) {
+            let (folder, name) =
+                (folder.clone(), format!("the library{}", options.replace('?', ", ")));
+            let measure = move || Counted::start(store, options, &folder)?.of_library();
+            question.add_in(store.name(), name, Vec::new(), measure);
+        }
         for build in args.programs()? {
-            let (start, program) = (start(&folder), build.name("cerrojo run"));
-            question.add_in(name, program, Vec::new(), move || start()?.of_run(&build.path));
+            let (folder, name) = (folder.clone(), build.name("cerrojo run"));
+            let measure = move || Counted::start(store, "", &folder)?.of_run(&build.path);
+            question.add_in(store.name(), name, Vec::new(), measure);
         }
     }
     Ok(question)
 }
 
 impl Counted {
-    fn start(store: Store, folder: &Path) -> Result<Self> {
+    fn start(store: Store, options: &'static str, folder: &Path) -> Result<Self> {
         let store = store.start(folder)?;
         let proxies = store.ports().into_iter().map(Proxy::start).collect::<Result<_, _>>()?;
-        Ok(Self { store, proxies })
+        Ok(Self { store, proxies, options })
     }
 
     fn url(&self) -> String {
-        self.store.url_at(&Vec::from_iter(self.proxies.iter().map(Proxy::port)))
+        self.store.url_at(&Vec::from_iter(self.proxies.iter().map(Proxy::port))) + self.options
     }
 
     /// The round trips of an operation, at the server that had most.
