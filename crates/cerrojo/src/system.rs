@@ -6,6 +6,7 @@
 //! | `files`, and the habits of programs | `unix.rs` | `unix.rs` | `windows/files.rs` |
 //! | `watch`: the end of a process | `linux/watch.rs` | `posix.rs` | `windows/watch.rs` |
 //! | `wake`: messages between processes | `linux/wake.rs` | `loopback.rs` | `loopback.rs` |
+//! | the id of this process | `linux/pid.rs` | `std` | `std` |
 //!
 //! Any other Unix is as macOS, with `other.rs` as its kernel. `drivers.rs` has the settings that a store's driver offers only on some systems.
 //!
@@ -36,10 +37,15 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
+#[cfg(not(target_os = "linux"))]
+pub(crate) use std::process::id as process_id;
+
 #[cfg(target_os = "macos")]
 use self::darwin as kernel;
 #[cfg(target_os = "linux")]
 use self::linux as kernel;
+#[cfg(target_os = "linux")]
+pub(crate) use self::linux::pid::process_id;
 #[cfg(all(target_os = "linux", not(cerrojo_posix)))]
 use self::linux::{wake, watch};
 #[cfg(any(not(target_os = "linux"), cerrojo_posix))]

@@ -5,6 +5,8 @@ use std::{
     task::{Context, Poll},
 };
 
+use crate::system::process_id;
+
 /// The process to which something belongs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Process(u32);
@@ -13,18 +15,18 @@ type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 impl Process {
     pub(crate) fn this() -> Self {
-        Self(std::process::id())
+        Self(process_id())
     }
 
     /// A process other than this one, as the parent is to a forked child.
     #[cfg(test)]
     pub(crate) fn other() -> Self {
-        Self(std::process::id() + 1)
+        Self(process_id() + 1)
     }
 
     /// Whether the caller is not this process, but was forked from it.
     pub(crate) fn is_forked(self) -> bool {
-        std::process::id() != self.0
+        process_id() != self.0
     }
 
     /// Work that only this process does. In a forked child it ends as `in_child` says, and neither its code nor its destructors run.

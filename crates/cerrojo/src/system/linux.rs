@@ -1,5 +1,6 @@
 //! What the kernel of Linux tells of its clocks, processes and disks.
 
+pub(super) mod pid;
 #[cfg(not(cerrojo_posix))]
 pub(super) mod wake;
 #[cfg(not(cerrojo_posix))]
