@@ -114,7 +114,7 @@ pub trait Lease: Debug + Send + 'static {
         Self::Token::grant(None).is_some()
     }
 
-    /// [`Lease::release_private`], in the same step in which `next` joins the back of the queue. `next` is an exclusive request for the
+    /// [`Lease::release_private`], in a step that may also put `next` at the back of the queue. `next` is an exclusive request for the
     /// same name with the same TTL.
     ///
     /// True: nobody else waited, and this value is now the lease of `next`. After any other result the core calls
