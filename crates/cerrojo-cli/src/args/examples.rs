@@ -99,7 +99,7 @@ mod tests {
         for (_, line) in
             ["cerrojo", "run", "lead", "serve", "proxy", "sql"].into_iter().flat_map(of)
         {
-            assert!(Args::try_parse_from(line.split(' ')).is_ok(), "{line}");
+            assert!(<Args>::try_parse_from(line.split(' ')).is_ok(), "{line}");
         }
     }
 }
