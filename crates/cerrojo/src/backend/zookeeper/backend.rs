@@ -338,7 +338,7 @@ impl SessionStore for ZooKeeperStore {
         true
     }
 
-    /// Joining takes two requests, and a try [one](super::free_locks).
+    /// Joining takes two requests, and a try one: see `free_locks.rs`.
     fn prefers_tries(&self) -> bool {
         self.tree.lock_nodes.are_replaced()
     }
