@@ -7,10 +7,7 @@ use std::time::Duration;
 
 use rusqlite::{CachedStatement, Connection, Params, Row};
 
-use super::{
-    record::{now, signed, unsigned},
-    tokens::Counter,
-};
+use super::record::{now, signed, unsigned};
 use crate::{
     StoreId,
     backend::local::{
@@ -38,6 +35,15 @@ pub(crate) struct Tables {
     pub(super) alone: bool,
     /// Applied once the batch is committed.
     pub(super) effects: Effects,
+}
+
+/// The counter, as a batch has it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Counter {
+    pub(super) next: i64,
+    /// What the tables have as the next token.
+    pub(super) stored: i64,
+    pub(super) mark: i64,
 }
 
 /// The effects of a batch outside the tables.

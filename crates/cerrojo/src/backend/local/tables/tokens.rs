@@ -9,7 +9,7 @@
 
 use rusqlite::params;
 
-use super::{Tables, record::signed};
+use super::{Tables, batch::Counter, record::signed};
 use crate::{
     backend::local::error::{LocalError, Outcome},
     clock,
@@ -26,15 +26,6 @@ const CLOCK_MAX: u64 = 1 << 53;
 
 pub(super) fn are_low(left: i64) -> bool {
     left < RESERVE_LOW
-}
-
-/// The counter, as a batch has it.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Counter {
-    next: i64,
-    /// What the tables have as the next token.
-    stored: i64,
-    mark: i64,
 }
 
 /// The tokens of one grant.
