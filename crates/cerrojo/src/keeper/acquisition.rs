@@ -19,7 +19,7 @@ use super::{
     queue::QueueSlot,
     record::Others,
     release::Cleanup,
-    series::Series,
+    series::{Series, SwapAnswer},
     shared::{Of, OwnReleases, Shared},
     shutdown::Step,
 };
@@ -33,7 +33,7 @@ use crate::{
     },
     spi::{
         Acquired, Admission, ArcBackend, BoxLease, CALL_LIMIT, CancelHandle, Load, Refusal,
-        Request, Wait, blocking_waiter,
+        Request, Wait, blocking_waiter, terms::unconfirmed,
     },
 };
 
@@ -55,26 +55,30 @@ pub(crate) enum Start {
 
 /// Waits for the answer to a swap that asks for this request.
 pub(crate) struct Swap {
-    granted: oneshot::Receiver<BoxLease>,
+    /// Dropped before the clean-up, so that a swap which is answered after that clean-up finds the channel closed.
+    answer: oneshot::Receiver<Option<BoxLease>>,
     /// The store may know the request before its acquisition is first polled.
     cleanup: Cleanup,
 }
 
 impl Swap {
-    /// The sender takes the lease if the swap grants it. Dropping it lets the acquisition ask the store.
-    pub(super) fn new(
-        shared: &Arc<Shared>,
-        request: &Request,
-    ) -> (Self, oneshot::Sender<BoxLease>) {
-        let (sender, granted) = oneshot::channel();
-        (Self { granted, cleanup: Cleanup::of_request(shared, request, Step::GiveBack) }, sender)
+    pub(super) fn new(shared: &Arc<Shared>, request: &Request) -> (Self, SwapAnswer) {
+        let (sender, answer) = oneshot::channel();
+        (Self { answer, cleanup: Cleanup::of_request(shared, request, Step::GiveBack) }, sender)
     }
 
-    async fn answered(mut self) -> Option<BoxLease> {
-        let lease = (&mut self.granted).await.ok();
+    async fn answered(mut self) -> Earlier {
+        let answer = (&mut self.answer).await;
         self.cleanup.disarm();
-        lease
+        Earlier { is_unknown: answer.is_err(), granted: answer.ok().flatten() }
     }
+}
+
+/// What a swap has done for a request before its first attempt.
+#[derive(Default)]
+pub(super) struct Earlier {
+    granted: Option<BoxLease>,
+    is_unknown: bool,
 }
 
 /// A pending acquisition.
@@ -97,12 +101,12 @@ impl Acquisition {
         let Self { start, shared, mut request, slot, series } = self;
         let work = async move {
             let (name, is_resumed) = (request.name().clone(), matches!(start, Start::Resume));
-            let swapped = match start {
+            let earlier = match start {
                 Start::Swap(swap) => Box::pin(swap.answered()).await,
-                Start::Acquire | Start::Resume => None,
+                Start::Acquire | Start::Resume => Earlier::default(),
             };
             let lease = match is_resumed {
-                false => obtain(&shared, &mut request, &open, swapped).await,
+                false => obtain(&shared, &mut request, &open, earlier).await,
                 true => Box::pin(resume_here(&shared, &request)).await,
             }?;
             let (ttl, others) = (request.ttl(), Others::Ignored);
@@ -137,19 +141,21 @@ pub(super) async fn resume(shared: &Shared, request: &Request) -> Result<BoxLeas
 }
 
 /// Asks until there is a grant with the TTL that was asked for and at least half of it left, a refusal, or an error. After a grant
-/// that came too late, a new owner asks at once. `granted` is a lease that the request has got already.
+/// that came too late, a new owner asks at once.
 pub(super) async fn obtain(
     shared: &Arc<Shared>,
     request: &mut Request,
     open: &TaskTrackerToken,
-    mut granted: Option<BoxLease>,
+    mut earlier: Earlier,
 ) -> Result<BoxLease> {
     for _ in 0..LATE_GRANTS_MAX {
         let mut cleanup = Cleanup::of_request(shared, request, Step::GiveBack);
-        let Attempts { answer, has_failed, may_be_granted } = match granted.take() {
+        let is_unknown = std::mem::take(&mut earlier.is_unknown);
+        let Attempts { answer, has_failed, may_be_granted } = match earlier.granted.take() {
             Some(lease) => Attempts::granted(lease),
             None => acquire(shared, request).await,
         };
+        let (has_failed, may_be_granted) = (has_failed || is_unknown, may_be_granted || is_unknown);
         let answer = match answer {
             Ok(Acquired::Granted(lease)) => Ok(lease),
             Ok(Acquired::Refused(refusal)) if !has_failed => {
@@ -264,8 +270,7 @@ async fn confirm(mut lease: BoxLease, request: &Request) -> Result<BoxLease> {
         ErrorKind::Lost => ErrorKind::Unavailable,
         _ => ErrorKind::Indeterminate,
     };
-    let message = format!("`{}` was handed over, but did not get its whole TTL", request.name());
-    Err(Error::new(kind, message).with_source(error))
+    Err(unconfirmed(request.name(), kind, error))
 }
 
 /// A series of failed attempts to acquire.

@@ -36,7 +36,7 @@ pub(crate) async fn obtain_for(
 ) -> Result<BoxLease> {
     let open = shared.open.token();
     let mut lease = match origin {
-        OwnerOrigin::New => obtain(shared, request, &open, None).await?,
+        OwnerOrigin::New => obtain(shared, request, &open, Default::default()).await?,
         OwnerOrigin::Named => Box::pin(obtain_named(shared, request)).await?,
     };
     if is_fresh(shared, &lease) {

@@ -2,10 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use tokio::{
-    runtime::{self, Handle},
-    sync::oneshot,
-};
+use tokio::runtime::{self, Handle};
 
 use super::{
     acquisition::{Acquisition, Awaited, Start, Swap},
@@ -13,12 +10,13 @@ use super::{
     inline_task::InlineTask,
     queue::{PassedLease, QueueSlot, Successor},
     record::Others,
+    series::SwapAnswer,
     shared::Shared,
 };
 use crate::{
     Result,
     runtime::{mutex::Mutex, process::Process},
-    spi::{BoxLease, Request},
+    spi::Request,
 };
 
 /// Where a waiting task finds what the hold before it has handed over.
@@ -103,11 +101,11 @@ impl Successor for Inbox {
 
     fn promise(&self) -> bool {
         let mut state = self.state.lock();
-        let is_empty = matches!(*state, State::Empty);
-        if is_empty {
+        let is_wanted = matches!(*state, State::Empty) && !self.shared.open.is_closed();
+        if is_wanted {
             *state = State::Promised(None);
         }
-        is_empty
+        is_wanted
     }
 
     fn is_promised(&self) -> bool {
@@ -128,14 +126,14 @@ impl Successor for Inbox {
         self.fill(Handed::Hold(start_hold(&self.shared, self.runtime.id(), lease, origin)));
     }
 
-    fn await_swap(&self, slot: QueueSlot) -> (Request, oneshot::Sender<BoxLease>) {
+    fn await_swap(&self, slot: QueueSlot) -> (Request, SwapAnswer) {
         let (shared, mut request) = (Arc::clone(&self.shared), self.request.clone());
         let series = Some(slot.plan_series(&mut request, self.runtime.id()));
-        let (swap, granted) = Swap::new(&shared, &request);
+        let (swap, answer) = Swap::new(&shared, &request);
         let (start, slot) = (Start::Swap(Box::new(swap)), Some(slot));
         let acquisition = Acquisition { start, shared, request: request.clone(), slot, series };
         self.fill(Handed::Acquisition(acquisition.begin(self.runtime.clone()).for_another_task()));
-        (request, granted)
+        (request, answer)
     }
 
     fn close(&self) -> bool {

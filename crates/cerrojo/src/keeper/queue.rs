@@ -17,13 +17,13 @@ use std::{
 
 use tokio::{
     runtime::{self, Handle},
-    sync::{Notify, oneshot},
+    sync::Notify,
 };
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     schedule::{Due, Schedule, Scheduled, Ticket, Work},
-    series::Series,
+    series::{Series, SwapAnswer},
     status::LostSignal,
 };
 use crate::{
@@ -97,7 +97,8 @@ pub(crate) trait Successor: Debug + Send + Sync {
     /// Its request, and its runtime.
     fn terms(&self) -> (&Request, runtime::Id);
 
-    /// Says that [`take_lease`](Self::take_lease) or [`await_swap`](Self::await_swap) follows. False: the task is leaving the queue.
+    /// Says that [`take_lease`](Self::take_lease) or [`await_swap`](Self::await_swap) follows. False: the task is leaving the queue, or its
+    /// locker is closed.
     fn promise(&self) -> bool;
 
     fn is_promised(&self) -> bool;
@@ -105,8 +106,8 @@ pub(crate) trait Successor: Debug + Send + Sync {
     /// Starts the task's hold.
     fn take_lease(&self, lease: PassedLease, slot: QueueSlot);
 
-    /// Starts the task's acquisition. Returns the request for the swap, and the way for a lease that the swap grants.
-    fn await_swap(&self, slot: QueueSlot) -> (Request, oneshot::Sender<BoxLease>);
+    /// Starts the task's acquisition. Returns the request for the swap, and the way for its answer.
+    fn await_swap(&self, slot: QueueSlot) -> (Request, SwapAnswer);
 
     /// The task waits no longer, and gives up what it was handed. True: it had a promise, and so has left the queue without a slot.
     fn close(&self) -> bool;
@@ -373,7 +374,7 @@ impl Chosen {
     }
 
     /// See [`Successor::await_swap`].
-    pub(super) fn begin_swap(self) -> (Request, oneshot::Sender<BoxLease>) {
+    pub(super) fn begin_swap(self) -> (Request, SwapAnswer) {
         let swap = self.successor.await_swap(self.slot);
         self.waiter.woken.notify_one();
         swap

@@ -118,12 +118,11 @@ async fn attempt(record: &LeaseRecord, kept: &mut Kept) -> Result<()> {
         tell!(debug, lock = name.as_str(), ?answer, "release");
         ("release", answer)
     } else {
-        let release = match (record.published.is_given_out(), &kept.series) {
-            (true, _) => kept.lease.release(),
-            (false, None) => kept.lease.release_private(),
-            (false, Some(_)) => Box::pin(swap(kept)),
+        let answer = match (record.published.is_given_out(), &kept.series) {
+            (true, _) => clock::within(CALL_LIMIT, kept.lease.release()).await,
+            (false, None) => clock::within(CALL_LIMIT, kept.lease.release_private()).await,
+            (false, Some(_)) => Box::pin(swap(&record.shared, kept)).await,
         };
-        let answer = clock::within(CALL_LIMIT, release).await;
         tell!(debug, lock = name.as_str(), released = matches!(answer, Ok(Ok(()))), "release");
         ("release", answer)
     };
@@ -142,22 +141,38 @@ async fn attempt(record: &LeaseRecord, kept: &mut Kept) -> Result<()> {
 }
 
 /// Releases the lease of a series. If a successor waits, the same call asks for it.
-async fn swap(Kept { series, slot, lease, .. }: &mut Kept) -> Result<()> {
+async fn swap(
+    shared: &Arc<Shared>,
+    Kept { series, slot, lease, .. }: &mut Kept,
+) -> Result<Result<()>, clock::Elapsed> {
     let next = series.as_mut().zip(slot.as_ref()).and_then(|(series, slot)| {
         Some((slot.take_successor(series, u64::MAX)?.begin_swap(), series))
     });
-    let Some(((request, granted), series)) = next else { return lease.release_private().await };
-    // In every other case the sender is dropped, also at this call's time limit, and the successor asks the store.
-    series.swapped = lease.swap(&request).await?.then_some(granted);
-    Ok(())
+    let Some(((request, successor), series)) = next else {
+        return clock::within(CALL_LIMIT, lease.release_private()).await;
+    };
+    // If the runtime ends, the successor may clean up before the store has made the swap. So that is done again after the swap.
+    let mut cleanup = Cleanup::of_request(shared, &request, Step::GiveBack);
+    let swapped = clock::within(CALL_LIMIT, lease.swap(&request)).await;
+    if !successor.is_closed() {
+        cleanup.disarm();
+    }
+    match swapped {
+        Ok(Ok(true)) => series.swapped = Some(successor),
+        Ok(Ok(false)) => drop(successor.send(None)),
+        _ => drop(successor),
+    }
+    swapped.map(|answer| answer.map(drop))
 }
 
 /// Drops a lease that has ended, and passes its queue slot on. After a swap, the lease value may be the successor's.
 fn finish(kept: Kept) {
-    if let Some(successor) = kept.series.and_then(|series| series.swapped) {
+    let Some(series) = kept.series else { return };
+    if let Some(successor) = series.swapped {
         // Only an acquisition whose runtime has ended takes nothing, and its clean-up releases the lease.
-        drop(successor.send(kept.lease));
+        drop(successor.send(Some(kept.lease)));
     }
+    evict_lifo_slot();
 }
 
 /// Whether the lease may be broken, and another process may rely on it. That process may have renewed it for longer, and the

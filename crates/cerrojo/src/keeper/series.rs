@@ -18,8 +18,11 @@ use crate::{
     spi::{BoxLease, Request},
 };
 
-/// How long after its grant a lease may be passed. Other processes wait that much longer, and a break is noticed that much later.
+/// How long after its first hold has begun a lease may be passed. Other processes wait that much longer, and a break is noticed that much later.
 const LENGTH_MAX: Duration = Duration::from_millis(2);
+
+/// Tells the next task that a swap has its answer, with the lease if that was granted. Dropping it says that the outcome is unknown.
+pub(super) type SwapAnswer = oneshot::Sender<Option<BoxLease>>;
 
 /// What the holds of one grant share.
 pub(crate) struct Series {
@@ -32,7 +35,7 @@ pub(crate) struct Series {
     /// When the first hold began.
     begun: Option<Instant>,
     /// Leads to the next task, once a swap has made the lease that task's.
-    pub(super) swapped: Option<oneshot::Sender<BoxLease>>,
+    pub(super) swapped: Option<SwapAnswer>,
 }
 
 impl Series {

@@ -97,12 +97,12 @@ impl<'a, G: LockGuard> LockRequest<'a, G> {
 
     /// Lets the tasks of this locker pass one lease to each other, which saves calls to the store when many of them want one name.
     ///
-    /// Each task gets a greater fencing token, and the order of arrival stays, also among processes. The lease goes only to tasks that
+    /// Each task gets a greater fencing token, and the tasks that share a lease are one turn in the store's queue. The lease goes only to tasks that
     /// waited already when it was asked for: at most 63, and for at most 2 ms. They must ask with this option and the same TTL, on
     /// the same runtime. Readers, permits and requests that do not wait take no part.
     ///
     /// `local`, `memory`, `postgres`, `redis` and `redlock` pass a lease without a call. `etcd` and `zookeeper` make one call in place of two.
-    /// On other fenced stores the option changes only the guard.
+    /// On other fenced stores it saves no call.
     ///
     /// The store shows the first task's token and start for all of them, and a break hits whichever task has the lease.
     pub fn passing(self) -> PassingRequest<'a, G> {

@@ -117,7 +117,7 @@ pub trait Lease: Debug + Send + 'static {
     /// [`Lease::release_private`], in a step that may also put `next` at the back of the queue. `next` is an exclusive request for the
     /// same name with the same TTL.
     ///
-    /// True: nobody else waited, and this value is now the lease of `next`. After any other result the core calls
+    /// True: nobody else waited, and this value is now the lease of `next`, with its whole TTL. After any other result the core calls
     /// [`Backend::acquire`](super::Backend::acquire) with `next`, which finds its place or its grant. Default: it only releases.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 
 use super::{Request, not_held};
-use crate::{LockName, OwnerId, Result, Share, Ttl, clock::Instant};
+use crate::{Error, ErrorKind, LockName, OwnerId, Result, Share, Ttl, clock::Instant};
 
 /// The lock, the owner and the current TTL of a lease.
 #[derive(Debug)]
@@ -81,6 +81,12 @@ pub(crate) fn take_reserved(token: &mut NonZeroU64, left: &mut u8) -> bool {
     let Some(fewer) = left.checked_sub(1) else { return false };
     (*token, *left) = (token.saturating_add(1), fewer);
     true
+}
+
+/// The error for a lease that was handed over, and whose first renewal has failed.
+pub(crate) fn unconfirmed(name: &LockName, kind: ErrorKind, cause: Error) -> Error {
+    let message = format!("`{name}` was handed over, but did not get its whole TTL");
+    Error::new(kind, message).with_source(cause)
 }
 
 /// The result of a release: an error unless the owner held the lock.

@@ -232,6 +232,38 @@ async fn closing_the_locker_ends_a_series_and_frees_the_lock() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_closed_locker_acquires_nothing_for_a_request_that_is_not_polled() -> Result<()> {
+    let store = Memory::new();
+    let locks = FencedLocker::new(store.clone());
+    let (first, _parked) = series(&locks, 1).await?;
+    let (closed, released) =
+        tokio::join!(biased; locks.close(Deadline::after(SECOND)), first.release());
+    closed.and(released)?;
+    assert_eq!(granted(&FencedLocker::new(store)).await?, None);
+    Ok(())
+}
+
+// Proves: unknown-outcome
+#[cfg(feature = "conformance")]
+#[tokio::test(start_paused = true)]
+async fn the_clean_up_after_a_swap_without_an_answer_is_retried() -> Result<()> {
+    use cerrojo::conformance::{Call, Fault, Faulty};
+
+    let (store, faults) = Faulty::new(Memory::new());
+    let locks = FencedLocker::new(store);
+    let first = locks.acquire("job").passing().await?;
+    let second = begin(locks.acquire("job").wait(SECOND).passing()).await;
+    faults.plan(Call::Release, Fault::LosesReply, 1);
+    faults.keep(Call::Acquire, Fault::Fails);
+    faults.plan(Call::GiveBack, Fault::Fails, 1);
+    assert_eq!(first.release().await.unwrap_err().kind(), ErrorKind::Indeterminate);
+    assert_eq!(second.await.unwrap_err().kind(), ErrorKind::Unavailable);
+    clock::sleep(SECOND).await;
+    assert_eq!(faults.count(Call::GiveBack), 2);
+    Ok(())
+}
+
 // Proves: self-wait
 #[tokio::test(start_paused = true)]
 async fn work_under_a_passed_lease_does_not_wait_for_itself() -> Result<()> {
