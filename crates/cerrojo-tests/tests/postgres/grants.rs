@@ -85,6 +85,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         failover::a_lease_runs_for_its_ttl_at_a_promoted_standby_whose_clock_is_ahead,
         failover::an_old_primary_that_is_back_grants_nothing_to_who_names_both,
         failover::an_old_primary_is_not_used_in_place_of_a_new_one_that_refuses_the_role,
+        failover::an_old_primary_is_not_used_in_place_of_a_new_one_whose_table_is_locked,
         failover::a_server_that_is_silent_hardly_delays_who_was_connected,
         init::sixteen_at_once_make_one_store,
         init::init_while_locks_are_in_use_changes_nothing_and_interrupts_nobody,

@@ -371,6 +371,20 @@ pub(crate) async fn an_old_primary_is_not_used_in_place_of_a_new_one_that_refuse
     .await
 }
 
+// Proves: one-holder
+pub(crate) async fn an_old_primary_is_not_used_in_place_of_a_new_one_whose_table_is_locked(
+    _: Site,
+) -> Outcome {
+    let pair = Pair::start().await?;
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.standby.promote()?;
+    pair.standby.superuser_sql(&format!("GRANT UPDATE ON cerrojo.lock_store TO {ROLE}"))?;
+    let session = crate::server::client(&pair.standby.url(ROLE, "app")).await?;
+    session.batch_execute("BEGIN; LOCK TABLE cerrojo.lock_store").await?;
+    // A client takes the old primary if the new one is a second slower, as on a busy machine.
+    until("a failure", async || Ok(pair.locks().await.is_err())).await
+}
+
 /// As one whose machine has lost power: a lease of a few seconds outlives a cut all the same.
 pub(crate) async fn a_server_that_is_silent_hardly_delays_who_was_connected(site: Site) -> Outcome {
     let silent = std::net::TcpListener::bind("127.0.0.1:0")?;

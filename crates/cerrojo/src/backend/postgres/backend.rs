@@ -15,7 +15,7 @@ use crate::{
     runtime::backoff::Backoff,
     spi::{
         Acquired, Backend, Lease, Refusal, Request, other_total,
-        terms::{Terms, lost_unless},
+        terms::{Terms, lost_unless, unconfirmed},
         waiters::{HandOver, Waiter},
     },
 };
@@ -253,6 +253,10 @@ impl Postgres {
         // Boxed, to keep the future of each waiter small.
         match Box::pin(lease.renew()).await {
             Err(error) if error.kind() == ErrorKind::Lost => Ok(None),
+            // Even if the renewal was not sent, the store has granted the lock.
+            Err(error) if error.kind() != ErrorKind::Corrupt => {
+                Err(unconfirmed(request.name(), ErrorKind::Indeterminate, error))
+            }
             renewed => renewed.map(|()| Some(lease)),
         }
     }

@@ -85,10 +85,21 @@ impl Connection {
         config: &Config,
         others: Duration,
     ) -> Result<(Self, StoreInfo), PgError> {
-        let greeting = format!("SELECT * FROM ({TIMELINE}) t LEFT JOIN ({GREET}) g ON true");
-        let (connection, greeted) =
-            Self::newest(config, others, &config.names.fill_in(&greeting)).await?;
+        let greeting = |limit: &str| {
+            let query = format!(
+                "SELECT * FROM (SELECT {limit} * FROM ({TIMELINE}) t) s LEFT JOIN ({GREET}) g ON true"
+            );
+            config.names.fill_in(&query)
+        };
+        // A server whose tables are locked must still tell its timeline in time, or an old primary would be chosen.
+        let hasty = greeting("pg_catalog.set_config('lock_timeout', '50', true),");
+        let (mut connection, mut greeted) = Self::newest(config, others, &hasty).await?;
         let start = Instant::now();
+        if matches!(&greeted, Err(PgError::Dial(error)) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE))
+        {
+            let row = connection.greet(&greeting(""), start + config.dial_limit()).await;
+            greeted = row.map(|row| (row, Instant::now()));
+        }
         match greeted.and_then(|(row, read_at)| identify(&row, read_at, &config.names)) {
             Ok(info) => Ok((connection, info)),
             Err(error) => {
@@ -135,10 +146,12 @@ impl Connection {
         let tls = tls.clone();
         let mut connection =
             Self { client, driver, inbox, tls, timeline: 0, is_direct: false, is_over: false };
-        let greeted = match connection.greet(greeting).await {
+        // The caller sets the time limit.
+        let never = Instant::from_nanos(u64::MAX);
+        let greeted = match connection.greet(greeting, never).await {
             // A server that refuses the greeting may still be the newest. An old primary must not be used in its place.
             Err(PgError::Dial(error)) if error.as_db_error().is_some() && !connection.is_over => {
-                connection.greet(TIMELINE).await?;
+                connection.greet(TIMELINE, never).await?;
                 Err(PgError::Dial(error))
             }
             greeted => Ok((greeted?, Instant::now())),
@@ -146,10 +159,10 @@ impl Connection {
         Ok((connection, greeted))
     }
 
-    /// Learns the server's timeline, and whether a pooler stands before it. The caller sets the time limit.
-    async fn greet(&mut self, greeting: &str) -> Result<Row, PgError> {
+    /// Learns the server's timeline, and whether a pooler stands before it.
+    async fn greet(&mut self, greeting: &str, end: Instant) -> Result<Row, PgError> {
         // A pooler connects to the server only at the first query, so an error counts as a failure to connect.
-        let greeted = self.drive(Instant::from_nanos(u64::MAX), |client| async move {
+        let greeted = self.drive(end, |client| async move {
             client.query_typed(greeting, &[]).await.map_err(PgError::Dial)
         });
         let row =
