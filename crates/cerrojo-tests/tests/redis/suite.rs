@@ -11,7 +11,7 @@ use cerrojo_testbed::{Certificates, Proxy, RedisCluster, RedisServer, Sentinels,
 use cerrojo_tests::suite::{Namespace, Suite, broken};
 
 /// All that docs/backends/redis.md asks for.
-const RIGHTS: &str = "on >p%40ss resetchannels ~c* &c* +@connection +eval +evalsha +subscribe +publish +get +set +del +exists +pexpire \
+const RIGHTS: &str = "on >p%40ss resetchannels ~c* &c* +@connection +select +eval +evalsha +subscribe +publish +get +set +del +exists +pexpire \
                       +pttl +zadd +zrange +zrank +zscore +zrem +hset +hget +hdel +time +scan +info +wait";
 
 /// Which servers, and how they are reached.

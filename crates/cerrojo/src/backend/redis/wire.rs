@@ -20,10 +20,15 @@ use futures_util::task::AtomicWaker;
 use redis::{Cmd, PushInfo, PushKind, RedisError, RedisResult, Value};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite},
+    runtime::{self, Handle},
     sync::oneshot,
 };
 
-use crate::runtime::{mutex::Mutex, on_drop::OnDrop, process::Process};
+use crate::{
+    clock::Instant,
+    runtime::{mutex::Mutex, on_drop::OnDrop, process::Process},
+    spi::CALL_LIMIT,
+};
 
 /// How many bytes a read has room for, at least.
 const READ_BYTES_MIN: usize = 8 * 1024;
@@ -42,6 +47,8 @@ type Receiver = Box<dyn FnOnce(RedisResult<Value>) + Send>;
 /// The writing side of a connection, and its calls that await an answer.
 pub(super) struct Wire {
     process: Process,
+    /// The runtime of the connection's task.
+    runtime: Option<runtime::Id>,
     /// `None`: the connection has ended.
     output: Mutex<Option<Output>>,
     /// Oldest first. It grows only while `output` is locked, so it has the order of the commands.
@@ -56,6 +63,8 @@ struct Output {
     unwritten: Vec<u8>,
     /// Whether a write has failed. No other may follow it, since it may have ended within a command.
     has_failed: bool,
+    /// Since when the stream has taken no byte, though there are some.
+    stuck_since: Option<Instant>,
 }
 
 /// Commands that leave together. No other command gets in between, or before them.
@@ -81,9 +90,10 @@ impl Wire {
         (reader, writer): (Reader, Writer),
         listener: Option<Listener>,
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
-        let output = Output { writer, unwritten: Vec::new(), has_failed: false };
+        let output = Output { writer, unwritten: Vec::new(), has_failed: false, stuck_since: None };
         let wire = Arc::new(Self {
             process: Process::this(),
+            runtime: current_runtime(),
             output: Mutex::new(Some(output)),
             awaited: Mutex::default(),
             is_due: AtomicBool::default(),
@@ -118,7 +128,8 @@ impl Wire {
         if self.process.is_forked() {
             return mem::forget(fill);
         }
-        let writes_now = is_to_write_now();
+        // Another runtime than the caller's may be idle. Then nobody would read the answer, or give back a lock that was granted.
+        let writes_now = is_to_write_now() && current_runtime() == self.runtime;
         let mut output = self.output.lock();
         let Some(open) = output.as_mut() else { return };
         fill(&mut Flight { wire: self, output: open });
@@ -136,19 +147,24 @@ impl Wire {
         let error = tokio::select! {
             biased;
             error = self.read(reader, &listener) => error,
-            never = poll_fn(|context| self.write_when_due(context)) => match never {},
+            error = poll_fn(|context| self.write_when_due(context)) => error,
         };
         listener(PushInfo { kind: PushKind::Disconnection, data: Vec::new() });
         self.answer(Err(error));
     }
 
-    fn write_when_due(&self, context: &mut Context<'_>) -> Poll<std::convert::Infallible> {
+    /// Ready when the stream has been stuck for too long. Callers that give up early count no timeout, and their commands would pile up.
+    fn write_when_due(&self, context: &mut Context<'_>) -> Poll<RedisError> {
         self.task.register(context.waker());
         if self.is_due.swap(false, Ordering::Acquire)
             && let Some(output) = self.output.lock().as_mut()
             && output.write(context).is_pending()
         {
             self.is_due.store(true, Ordering::Release);
+            let now = Instant::now();
+            if now.since(*output.stuck_since.get_or_insert(now)) >= CALL_LIMIT {
+                return Poll::Ready(io::Error::from(io::ErrorKind::TimedOut).into());
+            }
         }
         Poll::Pending
     }
@@ -209,9 +225,14 @@ impl Output {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => discard(&mut self.unwritten, written),
             }
+            self.stuck_since = None;
         }
         self.writer.as_mut().poll_flush(context)
     }
+}
+
+fn current_runtime() -> Option<runtime::Id> {
+    Handle::try_current().ok().map(|runtime| runtime.id())
 }
 
 /// Removes up to `count` bytes from the start.
@@ -356,6 +377,26 @@ mod tests {
         assert_eq!(first.await.unwrap_err().code(), Some("DENIED"));
         assert!(second.await.unwrap_err().is_io_error());
         assert!(wire.ask(&ping).await.unwrap_err().is_io_error());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_takes_nothing_ends_at_the_next_call_after_the_limit() {
+        let ((wire, _far), ping) = (narrow(None), redis::cmd("PING"));
+        drop(wire.ask(&ping));
+        crate::clock::sleep(CALL_LIMIT * 2).await;
+        assert!(crate::clock::within(CALL_LIMIT, wire.ask(&ping)).await.unwrap().is_err());
+    }
+
+    #[test]
+    fn a_caller_on_another_runtime_writes_nothing_while_the_connections_runtime_is_idle() {
+        let paused =
+            || runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        let (idle, other) = (paused().unwrap(), paused().unwrap());
+        let (wire, mut far) = idle.block_on(async { narrow(None) });
+        other.block_on(async {
+            drop(wire.ask(&redis::cmd("PING")));
+            assert!(crate::clock::within(CALL_LIMIT, far.read(&mut [0; 7])).await.is_err());
+        });
     }
 
     #[tokio::test]
