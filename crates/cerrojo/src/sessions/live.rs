@@ -38,6 +38,8 @@ pub(super) struct LiveSession<S: Session> {
     ended: CancellationToken,
     /// The total weight of the session's entries.
     weight: AtomicUsize,
+    /// How many [`Reservation`]s there are.
+    entries: AtomicUsize,
     /// Cancelled when the clean-up task has ended.
     closed: CancellationToken,
 }
@@ -65,6 +67,7 @@ impl<S: Session> Deref for Reservation<S> {
 
 impl<S: Session> Drop for Reservation<S> {
     fn drop(&mut self) {
+        self.live.entries.fetch_sub(1, Ordering::AcqRel);
         self.live.weight.fetch_sub(self.weight, Ordering::AcqRel);
     }
 }
@@ -181,13 +184,18 @@ impl<S: Session> LiveSession<S> {
             cleanup.run(end).await;
             drop(done);
         });
-        let (sending, weight) = (Mutex::default(), AtomicUsize::default());
-        Arc::new(Self { session, heartbeat, sending, commands, ended, weight, closed })
+        let (sending, weight, entries) = Default::default();
+        Arc::new(Self { session, heartbeat, sending, commands, ended, weight, entries, closed })
     }
 
     pub(super) fn reserve(self: &Arc<Self>, weight: usize) -> Reservation<S> {
+        self.entries.fetch_add(1, Ordering::AcqRel);
         self.weight.fetch_add(weight, Ordering::AcqRel);
         Reservation { live: Arc::clone(self), weight }
+    }
+
+    pub(super) fn has_entries(&self) -> bool {
+        self.entries.load(Ordering::Acquire) > 0
     }
 
     pub(super) fn is_full(&self) -> bool {

@@ -205,7 +205,11 @@ impl<S: SessionStore> Client<S> {
             if !self.pool.lacks(ttl) {
                 let beat = async {
                     let own = self.pool.session(ttl).await?;
-                    own.unless_ended(own.heartbeat_within(ttl.get() / 6).await)
+                    // A holder keeps its session alive itself. A waiter must not do that for one that has gone silent.
+                    match own.has_entries() {
+                        true => Ok(None),
+                        false => own.unless_ended(own.heartbeat_within(ttl.get() / 6).await),
+                    }
                 };
                 // After a failure, the grant opens the session.
                 drop(Box::pin(beat).await);
