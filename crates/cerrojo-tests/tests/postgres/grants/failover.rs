@@ -378,9 +378,10 @@ pub(crate) async fn an_old_primary_is_not_used_in_place_of_a_new_one_whose_table
     let pair = Pair::start().await?;
     pair.standby.await_caught_up(&pair.primary.server)?;
     pair.standby.promote()?;
-    pair.standby.superuser_sql(&format!("GRANT UPDATE ON cerrojo.lock_store TO {ROLE}"))?;
+    let table = format!("cerrojo.{}_store", pair.primary.table);
+    pair.standby.superuser_sql(&format!("GRANT UPDATE ON {table} TO {ROLE}"))?;
     let session = crate::server::client(&pair.standby.url(ROLE, "app")).await?;
-    session.batch_execute("BEGIN; LOCK TABLE cerrojo.lock_store").await?;
+    session.batch_execute(&format!("BEGIN; LOCK TABLE {table}")).await?;
     // A client takes the old primary if the new one is a second slower, as on a busy machine.
     until("a failure", async || Ok(pair.locks().await.is_err())).await
 }
