@@ -514,6 +514,11 @@ fn full_while_held() -> Outcome {
         let said = holder.ask(&format!("acquire {name} 6000 0"), LONG)?;
         assert!(token_in(&said).is_some(), "{said}");
     }
+    // The next process then finds a long log, whose pages have no room in the database.
+    for _ in 0..200 {
+        assert!(token_in(&holder.ask("acquire other 6000 0", LONG)?).is_some());
+        assert_eq!(holder.ask("release other", LONG)?, "released");
+    }
     disk.fill()?;
     let mut next = open_talker(&folder);
     for name in &names {

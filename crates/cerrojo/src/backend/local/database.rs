@@ -76,7 +76,7 @@ impl Database {
         if made {
             folder.sync()?;
         }
-        tables.checkpoint_long_log(folder.log_bytes())?;
+        tables.checkpoint_long_log(folder.log_bytes());
         let maintenance = Maintenance::begin(&folder)?;
         let files = folder.files()?;
         drop(taken);

@@ -116,12 +116,13 @@ impl Tables {
         Ok(())
     }
 
-    /// Checkpoints a long write-ahead log. A concurrent reader prevents that; the next process tries again.
-    pub(crate) fn checkpoint_long_log(&self, log_bytes: u64) -> Outcome<()> {
-        if log_bytes > LOG_LONG_BYTES {
-            self.db.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))?;
+    /// Checkpoints a long write-ahead log. A concurrent reader or a full disk prevents that; the next process tries again.
+    pub(crate) fn checkpoint_long_log(&self, log_bytes: u64) {
+        if log_bytes > LOG_LONG_BYTES
+            && let Err(error) = self.db.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))
+        {
+            tell!(debug, %error, "cannot checkpoint the write-ahead log");
         }
-        Ok(())
     }
 
     /// Reads the store's id and state, and records a new boot.
