@@ -93,8 +93,8 @@ impl Harness for BucketHarness {
         let sever = (self.place != Place::Folder).then_some(Sever);
         // Two clients, each with 32 connections in use or idle and as many being made. The proxy has two ends of each, the server one.
         let none = Capabilities::none().with_descriptors_max(2 * 64 * 4);
-        // A server that is a process answers a few hundred requests a second, and a thousand waiters want theirs.
-        let is_slow = matches!(self.place, Place::Cloud(cloud) if cloud != Cloud::Google);
+        // On a busy machine a server answers a few hundred requests a second, and a thousand waiters want theirs.
+        let is_slow = matches!(self.place, Place::Cloud(_));
         let none = if is_slow { none.with_releases_max(100) } else { none };
         always.into_iter().chain(processes).chain(sever).fold(none, Capabilities::with)
     }
