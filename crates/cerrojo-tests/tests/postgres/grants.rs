@@ -71,6 +71,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         passing::older_tables_pass_nothing_until_init_has_run,
         hand_overs::only_a_hand_over_that_is_renewed_before_use_skips_the_sync,
         hand_overs::a_lease_that_was_handed_over_outlasts_a_crash,
+        hand_overs::a_hand_over_that_cannot_be_confirmed_has_an_unknown_outcome,
         hand_overs::a_waiter_whose_hand_over_is_undone_waits_on,
         failover::holders_and_waiters_go_on_at_a_promoted_standby_and_tokens_jump,
         failover::tokens_jump_also_where_the_standby_lacked_the_latest_grants,

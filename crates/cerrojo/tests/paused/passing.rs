@@ -24,6 +24,10 @@ async fn begin<'a, G>(request: impl IntoFuture<IntoFuture = Waiting<'a, G>>) -> 
     waiting
 }
 
+fn paused_runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
+}
+
 async fn passing(locks: &FencedLocker) -> Waiting<'_> {
     begin(locks.acquire("job").passing()).await
 }
@@ -264,6 +268,28 @@ async fn the_clean_up_after_a_swap_without_an_answer_is_retried() -> Result<()> 
     Ok(())
 }
 
+/// The successor's own clean-up may reach the store before the swap does.
+// Proves: clean-up
+#[cfg(feature = "conformance")]
+#[test]
+fn a_swap_that_outlasts_its_runtime_is_followed_by_a_clean_up() -> Result<()> {
+    use cerrojo::conformance::{Call, Fault, Faulty};
+    use futures_util::FutureExt;
+
+    let (store, faults) = Faulty::new(Memory::new());
+    let (locks, runtime) = (FencedLocker::new(store), paused_runtime());
+    let first = runtime.block_on(locks.acquire("job").passing().into_future())?;
+    let second = runtime.block_on(passing(&locks));
+    faults.plan(Call::Release, Fault::Hangs, 1);
+    let mut releasing = Box::pin(first.release());
+    runtime.block_on(async { assert!((&mut releasing).now_or_never().is_none()) });
+    drop((runtime, second));
+    let before = faults.count(Call::GiveBack);
+    drop(releasing);
+    assert_eq!(faults.count(Call::GiveBack), before + 1);
+    Ok(())
+}
+
 // Proves: self-wait
 #[tokio::test(start_paused = true)]
 async fn work_under_a_passed_lease_does_not_wait_for_itself() -> Result<()> {
@@ -279,9 +305,7 @@ async fn work_under_a_passed_lease_does_not_wait_for_itself() -> Result<()> {
 /// The lease is renewed on the runtime of its first task, which may end.
 #[test]
 fn a_task_on_another_runtime_asks_the_store() -> Result<()> {
-    let paused =
-        || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    let (ours, theirs) = (paused().unwrap(), paused().unwrap());
+    let (ours, theirs) = (paused_runtime(), paused_runtime());
     let locks = FencedLocker::new(Memory::new());
     let before = ours.block_on(locks.acquire("job").into_future())?;
     let (first, second) = (ours.block_on(passing(&locks)), theirs.block_on(passing(&locks)));

@@ -1,8 +1,11 @@
 //! A hand-over need not wait for the disk if its waiter renews the lease before anyone uses it.
 
-use cerrojo::spi::{Lease, Request};
+use cerrojo::{
+    ErrorKind,
+    spi::{Backend, Lease, Request},
+};
 use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_tests::{LONG, Outcome, granted, soon, ttl, until};
+use cerrojo_tests::{LONG, Outcome, granted, kind, soon, ttl, until};
 
 use super::{
     crash::site_that_forgets,
@@ -94,5 +97,24 @@ pub(crate) async fn a_waiter_whose_hand_over_is_undone_waits_on(site: Site) -> O
     hand_over(&session).await?;
     let lease = soon("the waiter", waiter).await???;
     assert!(lease.grant().number.get() > undone.cast_unsigned());
+    Ok(())
+}
+
+/// The renewal is never sent. The store has granted the lock all the same, so the keeper has to give it back.
+// Proves: unknown-outcome
+pub(crate) async fn a_hand_over_that_cannot_be_confirmed_has_an_unknown_outcome(
+    site: Site,
+) -> Outcome {
+    let (proxy, server) = (Proxy::start(site.server.port())?, site.server.address());
+    let url = site.url().replace(&server, &proxy.address());
+    let store = connect(&format!("{url}&listen={server}")).await?;
+    let (session, request) = (site.session().await?, request()?);
+    assert_eq!(session.ask(&acquire(&[HOLDER])).await?, "granted");
+    let waiter = tokio::spawn(async move { kind(store.acquire(&request).await) });
+    until_a_waiter_listens(&session).await?;
+    proxy.refuse()?;
+    proxy.cut()?;
+    hand_over(&session).await?;
+    assert_eq!(soon("the waiter", waiter).await??, Some(ErrorKind::Indeterminate));
     Ok(())
 }

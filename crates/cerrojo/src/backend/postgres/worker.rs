@@ -187,7 +187,7 @@ async fn serve_calls(
     mut row_wait: Duration,
 ) -> bool {
     let (calls, replies): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
-    // The other connection is idle, so this wait delays no other call.
+    // The other connection is idle, so it can serve the calls that come during this wait.
     if connected.shared.in_flight.len() == 1 && connected.batches.gains_from_row_wait(&calls) {
         row_wait = ROW_WAIT;
     }
