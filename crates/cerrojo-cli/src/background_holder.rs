@@ -122,7 +122,7 @@ async fn serve(parent: End) -> io::Result<()> {
         biased;
         () = watch.ended() => Err(not_running(order.pid)),
         () = hung_up(&channel) => return Ok(()),
-        store = connect(&order) => store,
+        store = connect(&order, order.ttl()?) => store,
     };
     match store {
         Ok(store) => {
@@ -139,9 +139,9 @@ async fn serve(parent: End) -> io::Result<()> {
     }
 }
 
-async fn connect(order: &HoldOrder) -> Result<AnyLocker, Failure> {
+async fn connect(order: &HoldOrder, ttl: Ttl) -> Result<AnyLocker, Failure> {
     let pid = u32::try_from(order.pid).ok();
-    store::connect_for(&order.store, &order.lock_args, pid, order.output).await
+    store::connect_for(&order.store, &order.lock_args, ttl, pid, order.output).await
 }
 
 async fn acquire_and_keep(

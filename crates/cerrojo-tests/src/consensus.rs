@@ -112,6 +112,7 @@ pub fn fast_paths<S: Store>(sites: &Sites<S>) -> Vec<Trial> {
         shortcuts::a_swap_gives_the_lock_a_new_owner_and_a_greater_token,
         shortcuts::a_swap_lets_a_waiter_in_and_leaves_no_entry,
         shortcuts::a_swap_ends_a_broken_hold_and_leaves_the_next_holder_alone,
+        shortcuts::a_waiter_does_not_keep_a_silent_holder_alive,
         shortcuts::tries_in_one_session_exclude_each_other,
         shortcuts::the_next_waiter_stays_in_its_session_when_the_holder_moves,
     ]

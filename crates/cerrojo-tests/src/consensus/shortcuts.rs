@@ -218,3 +218,12 @@ pub async fn the_next_waiter_stays_in_its_session_when_the_holder_moves<S: Store
     assert!(guard.remaining() > millis(ENDLESS_MS / 2), "held in the session for waiters");
     Ok(guard.release().await?)
 }
+
+/// The waiter prepares its grant in the holder's session.
+pub async fn a_waiter_does_not_keep_a_silent_holder_alive<S: Store>(site: Site<S>) -> Outcome {
+    let (store, length) = (S::connect(&site.url(S::READY_WAITERS)).await?, ttl(7_000));
+    let silent = granted(&store, &Request::new(NAME.parse()?, length)).await?;
+    let (guard, _) = Waiter::start(&Locker::new(store), length).entered().await?;
+    assert!(guard.token().get() > silent.grant().number.get());
+    Ok(guard.release().await?)
+}

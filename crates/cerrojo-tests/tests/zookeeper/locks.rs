@@ -18,11 +18,13 @@ use crate::faults::site::Sites;
 fn all(shared: &Shared) -> Vec<Trial> {
     let mut all = named![|name, proof| shared.test(name, proof);
         late::a_break_leaves_the_next_holder_alone_when_the_one_it_meant_releases,
+        late::a_break_leaves_a_later_grant_to_the_same_owner_alone,
         late::a_break_follows_its_holder_to_another_session,
         other_clients::a_lock_of_another_program_is_shown_and_can_be_broken_at_once_only,
         other_clients::whoever_writes_into_an_entry_breaks_it,
         other_clients::empty_nodes_are_removed_unless_others_need_them,
         free_locks::a_grant_replaces_only_a_node_that_a_grant_has_made,
+        free_locks::a_grant_replaces_the_node_that_a_reader_has_made,
         free_locks::a_user_who_may_not_write_nodes_gets_locks,
         guarded::the_holder_writes_all_or_nothing,
         guarded::a_guarded_write_that_is_too_large_is_invalid,
@@ -41,6 +43,8 @@ fn all(shared: &Shared) -> Vec<Trial> {
         sessions::a_renewal_that_is_given_up_takes_no_other_along,
         sessions::ttls_are_as_the_servers_grant_them,
         sessions::the_next_session_for_waiters_is_another_one,
+        sessions::the_first_session_serves_a_holder_and_is_closed_by_a_waiter,
+        sessions::only_the_next_waiter_keeps_a_second_connection,
         sessions::a_child_that_was_forked_after_a_connect_is_told_to_fork_first,
         servers::a_user_keeps_others_out,
     ];

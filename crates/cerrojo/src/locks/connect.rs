@@ -167,7 +167,11 @@ async fn open(url: &str, options: &Options) -> Result<AnyLocker> {
         }
         #[cfg(feature = "zookeeper")]
         _ if knows("zookeeper", scheme) => {
-            Ok(fenced(crate::backend::zookeeper::ZooKeeper::connect(url).await?, options))
+            let mut builder = crate::backend::zookeeper::ZooKeeper::builder(url);
+            if let Some(ttl) = options.first_ttl {
+                builder = builder.first_ttl(ttl);
+            }
+            Ok(fenced(builder.connect().await?, options))
         }
         _ => Err(unknown(url)),
     }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    Drift, Error, ErrorKind, Identity, Result,
+    Drift, Error, ErrorKind, Identity, Result, Ttl,
     keeper::{Settings, status::Witness},
     system,
 };
@@ -24,6 +24,9 @@ pub struct Options {
     /// How long [`connect`](crate::connect) retries a store that cannot be reached, or has no free connection. Default:
     /// zero, so that a wrong address is noticed at once. For a program that starts together with its store.
     pub connect_patience: Duration,
+    /// The TTL of a lock that the program acquires right after [`connect`](crate::connect). A store that needs a session for each TTL
+    /// may open that while it connects. Default: none.
+    pub first_ttl: Option<Ttl>,
     /// How many acquisitions may be pending at once; one more is [`ErrorKind::Unavailable`]. Default: 100,000.
     pub waiters_max: usize,
     /// Whether metrics carry the lock name. Default: no, since names may be many.
@@ -43,6 +46,7 @@ impl Default for Options {
             identity: this_process(),
             outage_patience: Duration::from_secs(30),
             connect_patience: Duration::ZERO,
+            first_ttl: None,
             waiters_max: 100_000,
             label_lock_name: false,
             guards_stay_in_task: false,

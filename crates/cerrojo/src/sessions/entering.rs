@@ -83,7 +83,8 @@ impl<S: SessionStore> Client<S> {
         if !(request.is_waiting() && self.store.tries_without_entry()) {
             return self.enter_in(self.own_session(request).await?, request, is_shared).await;
         }
-        let tries_first = is_long || request.share().is_exclusive() && self.store.prefers_tries();
+        let tries_first =
+            is_long || request.share().is_exclusive() && self.store.prefers_tries(request.name());
         if tries_first && !self.contention.is_likely(request.name()) {
             let once = request.clone().with_wait(Wait::No);
             match self.enter_in(self.own_session(request).await?, &once, is_shared).await? {
@@ -113,10 +114,13 @@ impl<S: SessionStore> Client<S> {
     }
 
     async fn short_session(&self, request: &Request) -> Option<SlotOf<S>> {
-        let short = request
-            .while_waiting(self.session_asked(request, Ttl::try_from(WAITER_TTL).ok()?))
-            .await?
-            .ok()?;
+        let short = self.session_asked(request, Ttl::try_from(WAITER_TTL).ok()?);
+        let short = request.while_waiting(short).await?;
+        // A waiter that stayed in the session of its try would take the connection that the next holder needs.
+        if short.as_ref().is_err_and(|error| self.lacks_sessions(error)) {
+            self.pool.close_unused();
+        }
+        let short = short.ok()?;
         if self.store.has_few_sessions() && short.session.ttl() < request.ttl() {
             self.pool.close_when_idle(request.ttl());
         }

@@ -240,6 +240,11 @@ impl<S: SessionStore> Lease for SessionLease<S> {
             _ => None,
         };
         match (swapped, &mut self.attached) {
+            // The new entry goes with its session.
+            (Some((Swap::To(_), Err(error))), attached) if error.kind() == ErrorKind::Lost => {
+                attached.take().iter().for_each(|attached| attached.live.end());
+                Ok(false)
+            }
             (Some((Swap::To(entry), heartbeat)), Some(attached)) => {
                 // The session is the same, so its earlier heartbeat still counts.
                 self.counted_from = heartbeat.unwrap_or(self.counted_from);

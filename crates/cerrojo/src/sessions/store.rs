@@ -66,12 +66,8 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
 
     /// Whether such a try for a free exclusive lock costs less than joining its queue; false by default. A request then tries first
     /// even if its own session is short enough to wait in.
-    fn prefers_tries(&self) -> bool {
-        false
-    }
-
-    /// Whether a waiter keeps a session with its own TTL alive, so that its grant need not open one; false by default.
-    fn prepares_grants(&self) -> bool {
+    fn prefers_tries(&self, name: &LockName) -> bool {
+        let _ = name;
         false
     }
 
@@ -276,6 +272,12 @@ pub trait Session: Debug + Send + Sync + 'static {
 
     /// Waits until an entry that blocks this one has gone or changed, then reads the position.
     fn news(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Position>> + Send;
+
+    /// Whether this waiter keeps a session with its own TTL alive, so that its grant need not open one; false by default.
+    fn prepares_grant(&self, entry: &Self::Entry) -> bool {
+        let _ = entry;
+        false
+    }
 
     /// As [`news`](Session::news), for an exclusive entry that has to move when its turn comes. `None` in place of the last read: the
     /// entry may be first now, which [`take_first`](Session::take_first) proves. Default: never `None`.

@@ -349,7 +349,8 @@ impl<S: SessionStore> Client<S> {
         is_unread: bool,
     ) -> Result<Option<Position>> {
         let will_move = live.session.ttl() < request.ttl();
-        let prepares = will_move && self.sharing == Sharing::PerTtl && self.store.prepares_grants();
+        let prepares =
+            will_move && self.sharing == Sharing::PerTtl && live.session.prepares_grant(entry);
         let next = async {
             if !is_unread {
                 let news = async {

@@ -1,13 +1,15 @@
 //! Stores with sessions: a program's sessions end with the program.
 
+use cerrojo_testbed::fewest_round_trips;
 use rustix::process::Signal;
 
-use super::{Store, Tests};
+use super::{Store, Tests, minimum_hold::behind_a_proxy};
 use crate::world::{answer, eventually};
 
 pub(crate) const TESTS: Tests = &[
     ("nothing_is_left_when_a_program_has_ended", nothing_is_left_when_a_program_has_ended),
     ("the_ttl_that_is_told_is_the_one_that_was_granted", the_ttl_that_is_told),
+    ("a_run_starts_its_job_after_few_round_trips", round_trips_of_a_run),
 ];
 
 /// With this TTL a leftover would be visible for an hour.
@@ -31,6 +33,27 @@ fn nothing_is_left_when_a_program_has_ended(store: &dyn Store) {
     holder.signal(Signal::TERM);
     holder.finish().assert_code(0);
     check("a holder, and those who waited for it");
+}
+
+/// One of them is the login. ZooKeeper's driver also awaits a ping.
+fn round_trips_of_a_run(store: &dyn Store) {
+    let expected = if store.facts().name == "zookeeper" { 6 } else { 5 };
+    let site = store.site();
+    site.world().run(&["store", "init"]).assert_code(0);
+    let (path, world) = behind_a_proxy(&*site);
+    let mut names = (0..).map(|number| format!("x{number}"));
+    let fewest = fewest_round_trips(expected, || {
+        let name = names.next().unwrap();
+        let script = format!("touch {name}; while [ -e {name} ]; do sleep 0.02; done");
+        let counting = path.count_round_trips().unwrap();
+        let runner = world.start_script(&[&name], &script);
+        world.await_file(&name);
+        let round_trips = counting.stop().unwrap();
+        std::fs::remove_file(world.path(&name)).unwrap();
+        runner.finish().assert_code(0);
+        std::future::ready(round_trips)
+    });
+    assert_eq!(cerrojo_tests::runtime().block_on(fewest), expected);
 }
 
 fn the_ttl_that_is_told(store: &dyn Store) {

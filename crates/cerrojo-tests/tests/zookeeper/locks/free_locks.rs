@@ -1,5 +1,6 @@
 //! Which nodes a grant replaces, and what the grant does without that.
 
+use cerrojo::Share;
 use cerrojo_tests::{Outcome, kind};
 use zookeeper_client::{Acls, CreateMode};
 
@@ -29,7 +30,9 @@ pub(crate) async fn a_grant_replaces_only_a_node_that_a_grant_has_made(site: Sit
 }
 
 pub(crate) async fn a_user_who_may_not_write_nodes_gets_locks(site: Site) -> Outcome {
-    let (_, locks) = opened(&format!("{}?acl=world:anyone:rcd", site.url())).await?;
+    let url = format!("{}?acl=world:anyone:rcd", site.url());
+    let ((_, locks), (_, readers)) = (opened(&url).await?, opened(&url).await?);
+    readers.try_acquire("other").share(Share::Shared).await?.release().await?;
     let (_, others) = site.locks().await?;
     for _ in 0..2 {
         let guard = locks.try_acquire(NAME).await?;
@@ -37,4 +40,15 @@ pub(crate) async fn a_user_who_may_not_write_nodes_gets_locks(site: Site) -> Out
         guard.release().await?;
     }
     Ok(())
+}
+
+/// Otherwise one reader would slow down the writers for as long as the name is in use.
+pub(crate) async fn a_grant_replaces_the_node_that_a_reader_has_made(site: Site) -> Outcome {
+    let ((_, locks), client) = (site.locks().await?, site.client().await?);
+    let reader = locks.try_acquire(NAME).share(Share::Shared).await?;
+    assert_eq!(client.get_data(&site.lock()).await?.1.version, 1);
+    reader.release().await?;
+    let writer = locks.try_acquire(NAME).await?;
+    assert_eq!(client.get_data(&site.lock()).await?.1.czxid.cast_unsigned(), writer.token().get());
+    Ok(writer.release().await?)
 }

@@ -2,9 +2,12 @@
 
 use std::{future::Future, time::Duration};
 
-use cerrojo::{Break, ErrorKind, LeaseState, LockName, OwnerId};
+use cerrojo::{
+    Break, ErrorKind, LeaseState, LockName, OwnerId,
+    spi::{Lease, Request},
+};
 use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_tests::{LONG, Outcome, goes_on, is_lost, kind, millis, ttl, until};
+use cerrojo_tests::{LONG, Outcome, goes_on, granted, is_lost, kind, millis, ttl, until};
 
 use super::site::{Locks, NAME, Site, opened};
 
@@ -235,6 +238,21 @@ pub(crate) async fn a_break_leaves_the_next_holder_alone_when_the_one_it_meant_r
         next.release().await?;
     }
     Ok(())
+}
+
+/// The lock's node is new, so the second entry has the position of the first.
+// Proves: breaking
+pub(crate) async fn a_break_leaves_a_later_grant_to_the_same_owner_alone(site: Site) -> Outcome {
+    let (store, _) = site.locks().await?;
+    let request = Request::new(NAME.parse()?, ttl(15_000));
+    let (mut meant, mut next) = (granted(&store, &request).await?, None);
+    let answer = Breaking::start(&site).await?.with_between(Break::Now, async || {
+        meant.release().await?;
+        next = Some(granted(&store, &request).await?);
+        Ok(())
+    });
+    assert!(answer.await??.is_none(), "somebody was broken");
+    Ok(next.ok_or("not granted")?.renew().await?)
 }
 
 pub(crate) async fn a_break_follows_its_holder_to_another_session(site: Site) -> Outcome {

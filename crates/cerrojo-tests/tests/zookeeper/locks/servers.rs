@@ -3,7 +3,7 @@
 use std::{collections::HashMap, fs, path::Path, process::Command, time::Duration};
 
 use cerrojo::{
-    Deadline, ErrorKind, FencedLocker, Instant, LeaseState, Locker, Options,
+    Deadline, ErrorKind, FencedLocker, Instant, LeaseState, Locker, Options, Ttl,
     backend::zookeeper::ZooKeeper,
 };
 use cerrojo_testbed::{Proxy, ZooKeeperEnsemble, ZooKeeperServer};
@@ -77,9 +77,9 @@ pub(crate) async fn too_many_connections_are_told_by_the_name_of_the_setting() -
 pub(crate) async fn more_jobs_than_connections_all_get_the_lock() -> Outcome {
     let server = ZooKeeperServer::builder().fast().option("maxClientCnxns", "6").start()?;
     let url = format!("zookeeper://{}", server.address());
-    let first = patiently(&url).await?;
+    let first = patiently(&url, None).await?;
     let guard = first.acquire(NAME).ttl(ttl(60_000)).await?;
-    let jobs = try_join_all((0..9).map(|number| job(&url, number % 2 == 0)));
+    let jobs = try_join_all((0..9).map(|number| job(&url, number)));
     // The holder keeps two connections to the end, and one stays free for the next holder.
     let holder = async {
         until("three waiters", async || Ok(first.waiters(NAME).await?.len() >= 3)).await?;
@@ -91,7 +91,7 @@ pub(crate) async fn more_jobs_than_connections_all_get_the_lock() -> Outcome {
 /// As `cerrojo release` and `cerrojo renew`, which ask once, while a waiter has the last connection for a moment.
 pub(crate) async fn connect_outlasts_a_moment_without_a_free_connection() -> Outcome {
     let server = ZooKeeperServer::builder().fast().option("maxClientCnxns", "1").start()?;
-    let other = patiently(&format!("zookeeper://{}", server.address())).await?;
+    let other = patiently(&format!("zookeeper://{}", server.address()), None).await?;
     let proxy = Proxy::start(server.port())?;
     let url = format!("zookeeper://{}", proxy.address());
     let leaving = async {
@@ -104,18 +104,18 @@ pub(crate) async fn connect_outlasts_a_moment_without_a_free_connection() -> Out
     left
 }
 
-async fn patiently(url: &str) -> Outcome<FencedLocker> {
+async fn patiently(url: &str, first_ttl: Option<Ttl>) -> Outcome<FencedLocker> {
     let mut options = Options::default();
-    options.connect_patience = LONG;
+    (options.connect_patience, options.first_ttl) = (LONG, first_ttl);
     Ok(cerrojo::connect(url, options).await?.into_fenced()?)
 }
 
-/// As `cerrojo run`, or as `cerrojo acquire`, whose lease needs one more session.
-async fn job(url: &str, detaches: bool) -> Outcome {
-    let locks = patiently(url).await?;
+/// As `cerrojo run`, or as `cerrojo acquire`, whose lease needs one more session. The first two do not name their TTL when they connect.
+async fn job(url: &str, number: u32) -> Outcome {
+    let locks = patiently(url, (number > 1).then_some(ttl(60_000))).await?;
     let guard = locks.acquire(NAME).ttl(ttl(60_000)).wait(LONG).await?;
     assert!(guard.remaining().as_secs() > 6, "held in the session for waiters");
-    if detaches {
+    if number.is_multiple_of(2) {
         let (name, owner) = (guard.name().clone(), guard.owner());
         guard.detach().await?;
         until("a release", async || Ok(locks.release(&name, owner).await.is_ok())).await?;

@@ -1,17 +1,20 @@
 //! The sessions that the servers grant, and the renewals that share one.
 
 use cerrojo::{
-    ErrorKind,
+    ErrorKind, Locker,
+    backend::zookeeper::ZooKeeper,
     sessions::{Session, SessionEnd, SessionStore},
     spi::Request,
 };
+use cerrojo_testbed::Proxy;
 use cerrojo_tests::{
-    LONG, Outcome, batched_renewals,
+    LONG, Outcome, batched_renewals, connected,
     consensus::{forks, round_trips},
-    millis, ttl,
+    millis, ttl, until,
+    waiter::{self, Waiter},
 };
 
-use super::site::{NAME, Site};
+use super::site::{NAME, Site, opened};
 use crate::faults;
 
 /// A TTL that is too short is rounded up. One that is too long is refused with the name of the setting.
@@ -31,16 +34,52 @@ pub(crate) async fn ttls_are_as_the_servers_grant_them(site: Site) -> Outcome {
 /// The first session for waiters is the store's own. A second is opened when the first is full.
 pub(crate) async fn the_next_session_for_waiters_is_another_one(site: Site) -> Outcome {
     let (store, _) = site.locks().await?;
-    let mut opened = Vec::new();
+    let mut sessions = Vec::new();
     for _ in 0..2 {
         let session = store.store().open(ttl(6_000), SessionEnd::Closed).await?;
         session.enter(&Request::new(NAME.parse()?, ttl(6_000)).with_wait(LONG)).await?;
-        opened.push(session);
+        sessions.push(session);
     }
     let queue = site.queue().await?;
     let [first, second] = &queue[..] else { return Err(format!("{queue:?}").into()) };
     assert_ne!(first.split('-').nth(1), second.split('-').nth(1));
     Ok(())
+}
+
+/// A waiter that dies must not keep its place for a whole TTL, and a machine has few connections.
+// Proves: bounded-cost
+pub(crate) async fn the_first_session_serves_a_holder_and_is_closed_by_a_waiter(
+    site: Site,
+) -> Outcome {
+    let (proxy, length) = (Proxy::start(site.server.port())?, ttl(60_000));
+    let url = format!("zookeeper://{}{}", proxy.address(), site.root);
+    let open = || connected(|| ZooKeeper::builder(&url).first_ttl(length).connect());
+    let holder = Locker::new(open().await?);
+    let guard = holder.acquire(waiter::NAME).ttl(length).await?;
+    assert!(holder.holder(guard.name()).await?.is_some());
+    assert_eq!(proxy.counts()?.connections_open, 1);
+    let other = Locker::new(open().await?);
+    let waiter = Waiter::start(&other, length);
+    until("a waiter", async || Ok(other.waiters(waiter::NAME).await?.len() == 1)).await?;
+    until("one connection each", async || Ok(proxy.counts()?.connections_open == 2)).await?;
+    assert!(proxy.counts()?.connections_seen >= 3, "it waits in its first session");
+    guard.release().await?;
+    Ok(waiter.entered().await?.0.release().await?)
+}
+
+// Proves: bounded-cost
+pub(crate) async fn only_the_next_waiter_keeps_a_second_connection(site: Site) -> Outcome {
+    let (proxy, length) = (Proxy::start(site.server.port())?, ttl(60_000));
+    let url = format!("zookeeper://{}{}?waiters=ready", proxy.address(), site.root);
+    let (_, holder) = site.locks().await?;
+    let (guard, mut waiters) = (holder.acquire(waiter::NAME).await?, Vec::new());
+    for count in 1..=3 {
+        waiters.push(Waiter::start(&opened(&url).await?.1, length));
+        until("a waiter", async || Ok(holder.waiters(waiter::NAME).await?.len() == count)).await?;
+    }
+    until("four connections", async || Ok(proxy.counts()?.connections_open == 4)).await?;
+    guard.release().await?;
+    waiter::all_enter(waiters).await
 }
 
 /// The notification, the list, four round trips for the session, and the move.

@@ -211,10 +211,6 @@ impl SessionStore for EtcdStore {
         true
     }
 
-    fn prepares_grants(&self) -> bool {
-        true
-    }
-
     fn has_shares(&self) -> bool {
         true
     }

@@ -36,6 +36,8 @@ use crate::{
     spi::{Admission, Load, Request, note::Note, other_total},
 };
 
+/// With the servers' lease checkpoints, a lease that is longer than this keeps its remaining time through an election.
+const CHECKPOINTS_AFTER: Duration = Duration::from_mins(5);
 /// How often a heartbeat is sent while the leader keeps changing.
 const BEATS_MAX: u32 = 5;
 /// How often an entry is read while it keeps leaving the lease that the read has shown.
@@ -521,12 +523,15 @@ impl EtcdSession {
     /// also reveals a revoked lease, which can answer heartbeats before 3.4.38, 3.5.23 and 3.6.5.
     ///
     /// Both leave together, and may be served in any order. A leader of a later term took office after the read was sent,
-    /// and restarted the TTL then.
+    /// and restarted the TTL then. With lease checkpoints it does not restart a long TTL, so there the read comes second.
     async fn send_heartbeat(&self) -> Result<Instant, EtcdError> {
         for _ in 0..BEATS_MAX {
             let sent = Instant::now();
-            let (confirmed, read) =
-                tokio::join!(self.heartbeat.send(&self.store.link), self.lives());
+            let heartbeat = self.heartbeat.send(&self.store.link);
+            let (confirmed, read) = match self.ttl.get() > CHECKPOINTS_AFTER {
+                true => (Ok(heartbeat.await?), self.lives().await),
+                false => tokio::join!(heartbeat, self.lives()),
+            };
             let (confirmed, (lives, term)) = (confirmed?, read?);
             if !lives {
                 return Err(CallError::SessionEnded.into());
@@ -629,6 +634,10 @@ impl Session for EtcdSession {
             Some(position) => Ok(position),
             None => self.look(entry).await,
         }
+    }
+
+    fn prepares_grant(&self, _: &Entry) -> bool {
+        true
     }
 
     async fn turn(&self, entry: &mut Entry) -> Result<Option<Position>> {

@@ -9,6 +9,7 @@ use super::{
     connection::{Connection, SharedConnection, until_ended},
     dial::Dial,
     error::{CallError, ZkError},
+    lock_nodes::LockNode,
     notes,
     session::ZooKeeperSession,
     tree::Tree,
@@ -37,8 +38,15 @@ pub struct ZooKeeperStore {
     id: StoreId,
     /// The session for listing, breaking and pruning. Waiters use it too, unless each lock has its own session. It is
     /// replaced when it ends.
-    own: Mutex<Option<SharedConnection>>,
+    own: Mutex<Option<OwnSession>>,
     sharing: Sharing,
+}
+
+#[derive(Debug)]
+struct OwnSession {
+    shared: SharedConnection,
+    /// False for a first session with a lock's TTL, which is too long to wait in.
+    suits_waiters: bool,
 }
 
 impl ZooKeeper {
@@ -73,13 +81,16 @@ impl ZooKeeper {
         let sharing = config.sharing;
         let dial = Dial::new(&config).map_err(ZkError::plain)?;
         let tree = Arc::new(Tree::new(&config).map_err(ZkError::plain)?);
+        // A waiter with a shorter TTL stays in that session, and would not leave a connection free: see `beside_own`.
         let first_ttl =
-            config.first_ttl.filter(|ttl| sharing == Sharing::PerTtl && ttl.get() != WAITER_TTL);
-        let begun = Instant::now();
-        let opened = ZooKeeperStore::open(dial, Arc::clone(&tree), sharing, first_ttl).await;
-        let (store, session) = opened.map_err(|error| tree.error(error))?;
+            config.first_ttl.filter(|ttl| sharing == Sharing::PerTtl && ttl.get() >= WAITER_TTL);
+        let (timeout, begun) = (first_ttl.map_or(WAITER_TTL, Ttl::get), Instant::now());
+        let opened = ZooKeeperStore::open(dial, Arc::clone(&tree), sharing, timeout).await;
+        let (store, first) = opened.map_err(|error| tree.error(error))?;
+        // If the servers have granted less, the first acquisition reports that.
+        let session = first_ttl.and_then(|ttl| Some((ttl, store.session_on(first, ttl).ok()?)));
         let locks = Self::new(store, sharing);
-        if let Some((ttl, session)) = first_ttl.zip(session) {
+        if let Some((ttl, session)) = session {
             locks.add_session(ttl, session, begun);
         }
         Ok(locks)
@@ -128,21 +139,17 @@ async fn id_or_new(connection: &Connection, tree: &Tree) -> Result<StoreId, ZkEr
 }
 
 impl ZooKeeperStore {
-    /// Also returns a session for `first_ttl`, unless that has failed: the first acquisition then finds out why.
+    /// Also returns its own session, which has this timeout.
     async fn open(
         dial: Dial,
         tree: Arc<Tree>,
         sharing: Sharing,
-        first_ttl: Option<Ttl>,
-    ) -> Result<(Self, Option<ZooKeeperSession>), ZkError> {
-        let (own, second) = dial.open_first(WAITER_TTL, first_ttl.map(Ttl::get)).await?;
-        let second_id = async { id_at(second.as_ref()?, &tree).await.ok()? };
-        let (id, second_id) = tokio::join!(id_or_new(&own, &tree), second_id);
-        let own = Mutex::new(Some(SharedConnection::new(own)));
-        let store = Self { dial, tree, id: id?, own, sharing };
-        let second = second.filter(|_| second_id == Some(store.id)).map(shared);
-        let session = second.zip(first_ttl).and_then(|(it, ttl)| store.session_on(it, ttl).ok());
-        Ok((store, session))
+        timeout: Duration,
+    ) -> Result<(Self, (SharedConnection, Connection)), ZkError> {
+        let (shared, connection) = shared(dial.open_first(timeout).await?);
+        let id = id_or_new(&connection, &tree).await?;
+        let own = OwnSession { shared: shared.clone(), suits_waiters: timeout == WAITER_TTL };
+        Ok((Self { dial, tree, id, own: Mutex::new(Some(own)), sharing }, (shared, connection)))
     }
 
     /// A new session, if the same store is still behind it. The servers have agreed on the session, so the one that serves it knows all that was
@@ -191,13 +198,14 @@ impl ZooKeeperStore {
         }
         let opened = self.connection(timeout, end).await;
         if matches!(opened, Err(ZkError::TooMany)) {
-            drop(self.own.lock().await.take_if(|own| own.is_unused()));
+            drop(self.own.lock().await.take_if(|own| own.shared.is_unused()));
         }
         opened
     }
 
     /// The store's own session, or a new one if that is already in use, and so full.
     async fn for_waiters(&self) -> Result<(SharedConnection, Connection), ZkError> {
+        drop(self.own.lock().await.take_if(|own| !own.suits_waiters));
         let (own, connection) = self.own().await?;
         match own.is_used_by_others() {
             true => self.connection(WAITER_TTL, SessionEnd::Closed).await.map(shared),
@@ -207,13 +215,14 @@ impl ZooKeeperStore {
 
     async fn own(&self) -> Result<(SharedConnection, Connection), ZkError> {
         let mut own = self.own.lock().await;
-        if let Some(shared) = &*own
+        if let Some(OwnSession { shared, .. }) = &*own
             && let Some(connection) = shared.get().filter(|connection| !connection.has_ended())
         {
             return Ok((shared.clone(), connection));
         }
         let (shared, connection) = shared(self.connection(WAITER_TTL, SessionEnd::Closed).await?);
-        Ok((own.insert(shared).clone(), connection))
+        *own = Some(OwnSession { shared: shared.clone(), suits_waiters: true });
+        Ok((shared, connection))
     }
 
     pub(super) async fn ask<T, F>(&self, work: impl Fn(Connection) -> F) -> Result<T>
@@ -313,7 +322,7 @@ impl SessionStore for ZooKeeperStore {
 
     async fn close(&self) {
         let own = self.own.lock().await.take();
-        let Some(connection) = own.and_then(SharedConnection::into_last) else { return };
+        let Some(connection) = own.and_then(|own| own.shared.into_last()) else { return };
         let states = connection.states();
         drop(connection);
         until_ended(states).await;
@@ -339,12 +348,8 @@ impl SessionStore for ZooKeeperStore {
     }
 
     /// Joining takes two requests, and a try one: see `free_locks.rs`.
-    fn prefers_tries(&self) -> bool {
-        self.tree.lock_nodes.are_replaced()
-    }
-
-    fn prepares_grants(&self) -> bool {
-        self.tree.has_ready_waiters
+    fn prefers_tries(&self, name: &LockName) -> bool {
+        self.tree.lock_nodes.guess(&self.tree.lock(name)) != LockNode::Foreign
     }
 
     fn has_shares(&self) -> bool {

@@ -124,16 +124,15 @@ impl Builder {
         self.try_set(|config| Ok(Config { sharing, ..config }))
     }
 
-    /// Lets a waiter keep the session for its grant open. A hand-off after a long wait then takes 2 round trips instead of 7, but a
-    /// waiting process needs a second connection.
+    /// Lets the next waiter of a lock keep the session for its grant open. A hand-off after a long wait then takes 2 round trips instead
+    /// of 7, but that waiter needs a second connection.
     #[must_use]
     pub fn ready_waiters(self) -> Self {
         self.try_set(|config| Ok(Config { has_ready_waiters: true, ..config }))
     }
 
-    /// The TTL of a lock that is acquired just after connecting. Its session is opened beside the first one, which saves 4 round trips.
-    ///
-    /// Leave it out if the machine's processes can reach `maxClientCnxns`: their attempts can then keep a holder from getting a connection.
+    /// The TTL of a lock that is acquired just after connecting. If that is 6 s or more, the first session gets it, which saves 4 round trips
+    /// and a connection.
     #[must_use]
     pub fn first_ttl(self, ttl: Ttl) -> Self {
         self.try_set(|config| Ok(Config { first_ttl: Some(ttl), ..config }))

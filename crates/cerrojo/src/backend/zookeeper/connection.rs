@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use zookeeper_client::{
     CheckWriteError, CheckWriter, Client, CreateMode, Error as Driver, EventType, MultiWriteResult,
     MultiWriter, OneshotWatcher, Stat, StateWatcher,
@@ -77,6 +77,16 @@ fn found<T>(answer: Result<T, Driver>) -> Result<Option<T>, Driver> {
 
 fn queue(nodes: Result<Vec<String>, Driver>) -> Result<Queue, Driver> {
     Ok(found(nodes)?.map(Queue::of).unwrap_or_default())
+}
+
+/// Adds the creation of a lock's node that a grant may replace: see `free_locks.rs`.
+pub(super) fn add_replaceable(
+    writer: &mut MultiWriter<'_>,
+    tree: &Tree,
+    lock: &str,
+) -> Result<(), Driver> {
+    writer.add_create(lock, &[], &tree.options(CreateMode::Container))?;
+    writer.add_set_data(lock, &[], None)
 }
 
 impl Connection {
@@ -244,17 +254,17 @@ impl Connection {
         self.answer_with_retries(list).await
     }
 
-    /// Creates an entry and reads the queue, in one round trip. With `above`, creates the lock's node first. A lost
+    /// Creates an entry and reads the queue, in one round trip. If the lock's node `is_missing`, creates that first. A lost
     /// connection may leave more than one entry.
     pub(super) async fn enter(
         &self,
         tree: &Tree,
         (lock, prefix, note): (&str, &str, &[u8]),
-        above: Option<CreateMode>,
+        is_missing: bool,
     ) -> Result<NewEntry, ZkError> {
         let (path, entry) = (format!("{lock}/{prefix}"), CreateMode::EphemeralSequential);
         let enter = || {
-            let above = above.map(|mode| self.client.create(lock, &[], &tree.options(mode)));
+            let above = is_missing.then(|| self.create_lock_node(tree, lock));
             let made = self.client.create(&path, note, &tree.options(entry));
             let nodes = self.client.list_children(lock);
             async {
@@ -265,6 +275,20 @@ impl Connection {
             }
         };
         self.answer_with_retries(enter).await
+    }
+
+    fn create_lock_node<'a>(
+        &'a self,
+        tree: &Tree,
+        lock: &'a str,
+    ) -> impl Future<Output = Result<(), Driver>> + use<'a> {
+        if !tree.lock_nodes.are_replaced() {
+            let made = self.client.create(lock, &[], &tree.options(tree.format.parents()));
+            return made.map_ok(drop).left_future();
+        }
+        let mut writer = self.client.new_multi_writer();
+        let made = add_replaceable(&mut writer, tree, lock).map(|()| writer.commit());
+        async { made?.await.map(drop).map_err(Driver::from) }.right_future()
     }
 
     /// Makes a node that stays. False: the node above it is not there.

@@ -97,21 +97,11 @@ impl Dial {
 
     /// Opens the first session of a store. Waiters on this machine take the last free connection for moments, and a process that
     /// only renews or releases must not fail for that.
-    ///
-    /// The first attempt also opens a session with the timeout `second`, if it can. That one is never kept during a retry, or all
-    /// processes might hold one connection and wait for another.
-    pub(super) async fn open_first(
-        &self,
-        timeout: Duration,
-        mut second: Option<Duration>,
-    ) -> Result<(Connection, Option<Connection>), ZkError> {
+    pub(super) async fn open_first(&self, timeout: Duration) -> Result<Connection, ZkError> {
         let (end, mut backoff) = (Instant::now() + INSIST_FOR, Backoff::default());
         let mut may_be_full = true;
         loop {
-            let second = async { self.open(second.take()?, SessionEnd::Closed).await.ok() };
-            let (first, second) =
-                tokio::join!(biased; self.open(timeout, SessionEnd::Closed), second);
-            match first.map(|first| (first, second)) {
+            match self.open(timeout, SessionEnd::Closed).await {
                 Err(ZkError::TooMany) if Instant::now() < end => may_be_full = true,
                 // A connection may have become free just before the probe.
                 Err(ZkError::Dial(Driver::NoHosts)) if may_be_full => may_be_full = false,

@@ -7,11 +7,12 @@
 //! A list beside a plain create would not do. The driver leaves Nagle's algorithm on and does not show its socket, so the second of two
 //! requests often waits for the answer to the first.
 //!
-//! Only a node that was made in this way is replaced: it has version 1. One that an administrator has made keeps its ACL.
+//! Only a node that Cerrojo has made is replaced: it has version 1. One that an administrator has made keeps its ACL.
 
 use zookeeper_client::{CreateMode, Error as Driver, MultiWriteResult};
 
 use super::{
+    connection::add_replaceable,
     entry::Entry,
     error::{CallError, ZkError},
     lock_nodes::LockNode,
@@ -30,7 +31,7 @@ impl ZooKeeperSession {
         request: &Request,
     ) -> Result<Taken, ZkError> {
         let (nodes, lock) = (&self.tree.lock_nodes, self.tree.lock(request.name()));
-        if !nodes.are_replaced() || !request.share().is_exclusive() {
+        if !request.share().is_exclusive() {
             return Ok(Taken::Not);
         }
         let mut node = match nodes.guess(&lock) {
@@ -80,8 +81,7 @@ impl ZooKeeperSession {
             if node == LockNode::Replaceable {
                 writer.add_delete(lock, Some(REPLACEABLE))?;
             }
-            writer.add_create(lock, &[], &tree.options(CreateMode::Container))?;
-            writer.add_set_data(lock, &[], None)?;
+            add_replaceable(writer, tree, lock)?;
             writer.add_create(&path, &note, &tree.options(CreateMode::EphemeralSequential))
         });
         let written = self.as_heartbeat(written).await?;

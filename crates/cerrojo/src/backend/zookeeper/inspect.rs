@@ -289,6 +289,8 @@ impl ZooKeeperStore {
             let queue = connection.settled_queue(&self.tree, &self.tree.lock(name)).await?;
             let now = queue.same_as(&meant.node).map(str::to_owned);
             changed = self.follow(connection, name, now.as_slice()).await?.pop();
+            // In a new node of the lock, a later grant to the same owner can have the same position.
+            changed = changed.filter(|seen| seen.holder.token == meant.holder.token);
             if changed.is_none() {
                 return Ok(may_be_done);
             }

@@ -20,7 +20,7 @@ const KNOWN_MAX: usize = 4_096;
 pub(super) enum LockNode {
     Missing,
     Replaceable,
-    /// It was made in another way.
+    /// It was made in another way, or this client replaces no nodes.
     Foreign,
 }
 
@@ -52,12 +52,15 @@ impl LockNodes {
 
     /// The lock's node has had an entry until now.
     pub(super) fn note_use(&self, lock: &str) {
-        if self.are_replaced() && self.guess(lock) != LockNode::Foreign {
+        if self.guess(lock) != LockNode::Foreign {
             self.note(lock, LockNode::Replaceable);
         }
     }
 
     pub(super) fn guess(&self, lock: &str) -> LockNode {
+        if !self.are_replaced() {
+            return LockNode::Foreign;
+        }
         match self.known.lock().get(&hash(lock)) {
             Some((node, seen)) if Instant::now().since(*seen) < STAYS_FOR => *node,
             _ => LockNode::Missing,

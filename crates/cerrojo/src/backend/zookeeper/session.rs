@@ -17,6 +17,7 @@ use super::{
     connection::{Connection, Content, NewEntry, SharedConnection, until_ended},
     entry::{Entry, position_in},
     error::{CallError, ZkError},
+    lock_nodes::LockNode,
     notes::{self, Hold, hold_of, is_downgraded, read_downgrade, share_of},
     queue::{self, Queue},
     tree::Tree,
@@ -238,10 +239,15 @@ impl ZooKeeperSession {
     ) -> Result<NewEntry, ZkError> {
         let (name, note) = (self.new_name(request), self.new_note(request).to_bytes());
         let what = (lock, name.as_str(), note.as_slice());
-        let mut above = None;
+        let (nodes, mut is_missing) = (&self.tree.lock_nodes, false);
         for _ in 0..TRIES_MAX {
-            match connection.enter(&self.tree, what, above).await {
-                Err(ZkError::Call(Driver::NoNode)) => above = Some(self.tree.format.parents()),
+            let is_replaceable = is_missing && nodes.are_replaced();
+            match connection.enter(&self.tree, what, is_missing).await {
+                Err(ZkError::Call(Driver::NoNode)) => {
+                    nodes.note(lock, LockNode::Missing);
+                    is_missing = true;
+                }
+                Err(ZkError::Call(Driver::NoAuth)) if is_replaceable => nodes.note_missing_right(),
                 made => return made,
             }
         }
@@ -484,9 +490,14 @@ impl Session for ZooKeeperSession {
         }
     }
 
+    /// Only the next waiter does, or the waiters could take all connections.
+    fn prepares_grant(&self, entry: &Entry) -> bool {
+        self.tree.has_ready_waiters && entry.is_next()
+    }
+
     async fn turn(&self, entry: &mut Entry) -> Result<Option<Position>> {
         // Without a session that is ready, a holder's move would make the waiter take a connection for nothing.
-        let position = match self.tree.has_ready_waiters && entry.is_next() {
+        let position = match self.prepares_grant(entry) {
             true => Box::pin(self.wait_as_next(entry)).await,
             false => Box::pin(self.wait_for_predecessor(entry)).await.map(Some),
         };
