@@ -4,10 +4,10 @@
 //! |---|---|---|---|
 //! | runner | the user | `cerrojo run NAME ...` | `runner.rs`, which reaches the others through `handle.rs` |
 //! | guardian | the runner | `cerrojo --guardian-of NAME CMD...`, short name `lock-guardian` | `process.rs` |
-//! | launcher | the guardian | `cerrojo --gate-of PID NAME CMD...`, until it becomes the command | `launcher.rs` |
+//! | launcher | the guardian | as the guardian, short name `lock-launcher`, until it becomes the command | `launcher.rs` |
 //!
-//! Guardian and launcher are this same program, selected by a hidden first argument, without log or argument parser. They
-//! start before the request, so that the lease can be bound to the runner, the guardian and the command's group. The local
+//! Guardian and launcher are this same program, without log or argument parser. A hidden first argument selects the guardian. The launcher
+//! is a fork of it, or on Windows `cerrojo --gate-of PID NAME CMD...`. They start before the request, so that the lease can be bound to the runner, the guardian and the command's group. The local
 //! store frees the lock early only when all three are gone. The runner has one channel to the guardian ([`Order`],
 //! [`Report`]) and one to the launcher ([`Start`]).
 //!

@@ -20,6 +20,8 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
+use std::{ffi::OsString, process::ExitCode};
+
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::this::{
@@ -42,6 +44,9 @@ pub(crate) use self::this::{
 use self::unix as this;
 #[cfg(windows)]
 use self::windows as this;
+
+/// A hidden first argument of this program, and the function that it selects. That gets the other arguments.
+pub(crate) type Role = (&'static str, fn(&[OsString]) -> ExitCode);
 
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,7 @@ use std::{
 use cerrojo::{AnyLocker, ErrorKind, Instant, OwnerId, clock};
 
 use super::{
+    launcher,
     message::{Assignment, Locks, Order, Report},
     termination::{Step, Termination},
 };
@@ -64,10 +65,14 @@ impl Guardian {
     fn start(words: &[OsString]) -> io::Result<Self> {
         system::become_guardian(NAME)?;
         let [runner, launchers_runner] = system::inherited_ends()?;
-        let (runner, (permission, launchers_permission)) = (Channel::new(runner)?, system::pair()?);
-        let mut launcher = system::this_program(super::launcher::ARGUMENT)?;
-        launcher.arg(std::process::id().to_string()).args(words);
-        let family = Family::start(launcher, [launchers_runner, launchers_permission])?;
+        let (permission, launchers_permission) = system::pair()?;
+        let words = [&[std::process::id().to_string().into()], words].concat();
+        let (family, [runner, permission]) = Family::start(
+            ((launcher::ARGUMENT, launcher::main), &words),
+            [launchers_runner, launchers_permission],
+            [runner, permission],
+        )?;
+        let runner = Channel::new(runner)?;
         match runner.send(&Report::Started { group: family.leader() }) {
             // The runner is gone already. The main loop notices that first.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}

@@ -50,6 +50,12 @@ pub(super) fn spawn_with<const N: usize>(
     command.stdin(next()).stdout(next()).spawn()
 }
 
+/// In a forked child: puts the ends where [`spawn_with`] does.
+pub(super) fn inherit([End(first), End(second)]: [End; 2]) -> io::Result<()> {
+    stdio::dup2_stdin(first)?;
+    Ok(stdio::dup2_stdout(second)?)
+}
+
 /// The ends that the parent has given to this process. They are moved away from stdin and stdout, so that nothing inherits them.
 pub(crate) fn inherited_ends<const N: usize>() -> io::Result<[End; N]> {
     let take = |stream: BorrowedFd<'_>| stream.try_clone_to_owned().map(|end| End(end.into()));

@@ -2,7 +2,7 @@
 
 use std::{
     cell::RefCell,
-    ffi::CStr,
+    ffi::{CStr, OsString},
     io::{self, Read},
     os::{
         fd::AsFd,
@@ -12,19 +12,22 @@ use std::{
 };
 
 use cerrojo::{BoundTo, Instant};
-use nix::sys::signal::{SigSet, Signal as NixSignal};
+use nix::{
+    sys::signal::{SigSet, Signal as NixSignal},
+    unistd::{ForkResult, fork},
+};
 use rustix::{
     io::Errno,
     process::{self, Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus},
 };
 
 use super::{
-    channel::{Channel, End, spawn_with},
+    channel::{Channel, End, inherit, spawn_with},
     extras::{self, Alarm, Descendants},
     kernel,
     signals::Children,
 };
-use crate::system::{Change, Status};
+use crate::system::{Change, Role, Status};
 
 /// Gives the guardian a short name that differs from the program's, where the system allows that.
 pub(crate) fn become_guardian(name: &CStr) -> io::Result<()> {
@@ -46,12 +49,29 @@ pub(crate) struct Family {
 }
 
 impl Family {
-    /// Starts the launcher. From then on no signal but KILL and STOP affects this process: only the runner controls it.
-    pub(crate) fn start(mut launcher: Command, ends: [End; 2]) -> io::Result<Self> {
+    /// Starts the launcher with `ends`, and returns the guardian's `own` ones. From then on no signal but KILL and STOP affects this
+    /// process: only the runner controls it.
+    ///
+    /// The launcher is a fork, because loading this program once more would add a quarter to a short run.
+    pub(crate) fn start(
+        ((_, main), words): (Role, &[OsString]),
+        ends: [End; 2],
+        own: [End; 2],
+    ) -> io::Result<(Self, [End; 2])> {
         let mut descendants = Descendants::new()?;
-        launcher.process_group(0);
         // The command inherits the runner's signal mask, so ours is changed later.
-        let leader = Pid::from_child(&spawn_with(launcher, ends)?);
+        #[allow(unsafe_code, reason = "no safe crate can know how many threads there are")]
+        // SAFETY: the guardian starts no thread before its launcher.
+        let ForkResult::Parent { child } = (unsafe { fork() })? else {
+            drop(own);
+            if inherit(ends).and_then(|()| extras::set_name(c"lock-launcher")).is_ok() {
+                let _failure = main(words);
+            }
+            std::process::exit(1)
+        };
+        drop(ends);
+        let leader = Pid::from_raw(child.as_raw()).ok_or(Errno::SRCH)?;
+        process::setpgid(Some(leader), Some(leader))?;
         // The command may leave its group.
         descendants.note(leader);
         let mut blocked = SigSet::all();
@@ -61,7 +81,7 @@ impl Family {
         child_signals.set_nonblocking(true)?;
         let handler = signal_hook::low_level::pipe::register(Signal::CHILD.as_raw(), handlers_end)?;
         let alarm = Alarm::new()?;
-        Ok(Self {
+        let family = Self {
             leader,
             has_leader_ended: false,
             has_children: true,
@@ -69,7 +89,8 @@ impl Family {
             child_signals,
             handler,
             alarm,
-        })
+        };
+        Ok((family, own))
     }
 
     /// The process id of the launcher.

@@ -4,7 +4,7 @@
 //! command when the guardian dies. The runner puts the launcher into a second job, by which it sees that all have ended then.
 
 use std::{
-    ffi::CStr,
+    ffi::{CStr, OsString},
     io,
     os::windows::{
         io::{AsHandle, AsRawHandle},
@@ -27,10 +27,11 @@ use super::{
     channel::{Channel, End, spawn_with},
     job::Job,
     process::{self, ends_within},
+    programs::this_program,
     signals::{self, CONTROL_C_EXIT, Children, Signal},
     terminal,
 };
-use crate::system::{Change, Status};
+use crate::system::{Change, Role, Status};
 
 /// How often the clock is read while an instant is awaited. A wait may not count the time for which the machine sleeps.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,10 +52,15 @@ pub(crate) struct Family {
 }
 
 impl Family {
-    pub(crate) fn start(mut launcher: Command, ends: [End; 2]) -> io::Result<Self> {
+    pub(crate) fn start(
+        ((argument, _), words): (Role, &[OsString]),
+        ends: [End; 2],
+        own: [End; 2],
+    ) -> io::Result<(Self, [End; 2])> {
         let job = Job::new()?;
         job.kill_at_our_end()?;
-        launcher.creation_flags(CREATE_NEW_PROCESS_GROUP);
+        let mut launcher = this_program(argument)?;
+        launcher.args(words).creation_flags(CREATE_NEW_PROCESS_GROUP);
         let launcher = spawn_with(launcher, ends)?;
         job.add(&launcher)?;
         [STD_INPUT_HANDLE, STD_OUTPUT_HANDLE].into_iter().try_for_each(terminal::close_stream)?;
@@ -63,7 +69,7 @@ impl Family {
             ends_within(&process, INFINITE);
             guardian.unpark();
         })?;
-        Ok(Self { job, leader: launcher.id(), launcher: Some(launcher) })
+        Ok((Self { job, leader: launcher.id(), launcher: Some(launcher) }, own))
     }
 
     pub(crate) fn leader(&self) -> u32 {
