@@ -14,7 +14,7 @@ use super::{
     shared::Shared,
 };
 use crate::{
-    Result,
+    OwnerId, Result,
     runtime::{mutex::Mutex, process::Process},
     spi::Request,
 };
@@ -22,6 +22,7 @@ use crate::{
 /// Where a waiting task finds what the hold before it has handed over.
 pub(crate) struct Inbox {
     shared: Arc<Shared>,
+    /// It has no owner id yet. A pass needs none, and drawing one is a tenth of its work.
     request: Request,
     runtime: Handle,
     state: Mutex<State>,
@@ -58,7 +59,12 @@ impl fmt::Debug for Inbox {
 }
 
 impl Inbox {
-    pub(crate) fn new(shared: &Arc<Shared>, request: Request, runtime: Handle) -> Arc<Self> {
+    pub(crate) fn new(
+        shared: &Arc<Shared>,
+        request: impl Fn(OwnerId) -> Request,
+        runtime: Handle,
+    ) -> Arc<Self> {
+        let request = request(OwnerId::from_bytes([0; 16]));
         let (shared, state) = (Arc::clone(shared), Mutex::new(State::Empty));
         Arc::new(Self { shared, request, runtime, state })
     }
@@ -127,7 +133,7 @@ impl Successor for Inbox {
     }
 
     fn await_swap(&self, slot: QueueSlot) -> (Request, SwapAnswer) {
-        let (shared, mut request) = (Arc::clone(&self.shared), self.request.clone());
+        let (shared, mut request) = (Arc::clone(&self.shared), self.request.with_new_owner());
         let series = Some(slot.plan_series(&mut request, self.runtime.id()));
         let (swap, answer) = Swap::new(&shared, &request);
         let (start, slot) = (Start::Swap(Box::new(swap)), Some(slot));

@@ -148,9 +148,9 @@ impl Core {
             }
         };
         let timer = self.shared.meters.acquisition(&name);
-        let request = || {
+        let request = |owner| {
             let identity = Arc::clone(identity.as_ref().unwrap_or(&self.identity));
-            let request = Request::of(identity, name.clone(), ttl).with_share(share);
+            let request = Request::of(identity, (name.clone(), owner), ttl).with_share(share);
             request.with_wait(wait).with_bound_to(arguments.bound_to.clone())
         };
         let span = tracing::debug_span!("acquire", lock = name.as_str(), ?ttl);
@@ -177,7 +177,7 @@ impl Core {
         &self,
         (name, share): (&LockName, Share),
         waiting: Waiting<'_>,
-        request: impl Fn() -> Request,
+        request: impl Fn(OwnerId) -> Request,
     ) -> Result<Hold> {
         let _pending = self.count_pending()?;
         if waiting.wait.is_over() {
@@ -207,10 +207,10 @@ impl Core {
         &self,
         (name, share): (&LockName, Share),
         waiting: Waiting<'_>,
-        request: &impl Fn() -> Request,
+        request: &impl Fn(OwnerId) -> Request,
     ) -> Result<Hold> {
         let runtime = waiting.is_passing.then(current_runtime).transpose()?;
-        let inbox = runtime.map(|runtime| Inbox::new(&self.shared, request(), runtime));
+        let inbox = runtime.map(|runtime| Inbox::new(&self.shared, request, runtime));
         let slot = match self.wait_in_queue((name, share), waiting, inbox.as_ref()).await? {
             Some(Admitted::Hold(hold)) => return Ok(hold),
             Some(Admitted::Asked(acquisition)) => return self.answer(name, acquisition).await,
@@ -225,13 +225,14 @@ impl Core {
         &self,
         name: &LockName,
         Waiting { ended, is_passing, .. }: Waiting<'_>,
-        request: &impl Fn() -> Request,
+        request: &impl Fn(OwnerId) -> Request,
         slot: Option<QueueSlot>,
     ) -> Result<Hold> {
         // A store that answers at once must not keep other tasks from running, the keeper among them.
         tokio::task::coop::consume_budget().await;
         // It may have been closed while we waited for the slot.
         self.check_open()?;
+        let request = || request(OwnerId::random());
         match ended {
             None => self.ask(name, Start::Acquire, (request(), is_passing), slot)?.await,
             Some(ended) => Box::pin(self.ask_until(ended, request(), slot)).await,

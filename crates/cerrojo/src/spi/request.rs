@@ -121,14 +121,18 @@ impl Request {
     /// One attempt at `name`, by an owner that is new.
     #[must_use]
     pub fn new(name: LockName, ttl: Ttl) -> Self {
-        Self::of(Arc::default(), name, ttl)
+        Self::of(Arc::default(), (name, OwnerId::random()), ttl)
     }
 
     /// A new request with this identity.
-    pub(crate) fn of(identity: Arc<Identity>, name: LockName, ttl: Ttl) -> Self {
+    pub(crate) fn of(
+        identity: Arc<Identity>,
+        (name, owner): (LockName, OwnerId),
+        ttl: Ttl,
+    ) -> Self {
         Self {
             name,
-            owner: OwnerId::random(),
+            owner,
             ttl,
             wait: Wait::No,
             share: Share::Exclusive,
