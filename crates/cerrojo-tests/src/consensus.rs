@@ -104,6 +104,7 @@ pub fn fast_paths<S: Store>(sites: &Sites<S>) -> Vec<Trial> {
         round_trips::a_hand_off_after_a_long_wait_takes_two_round_trips,
         round_trips::a_warm_acquire_and_a_release_take_one_round_trip_each,
         round_trips::an_acquire_after_a_pause_takes_one_round_trip,
+        round_trips::an_acquire_long_after_a_wait_takes_one_round_trip,
         round_trips::a_cold_start_takes_few_round_trips,
         round_trips::a_swap_takes_one_round_trip,
         shortcuts::a_swap_that_arrives_after_the_next_release_does_nothing,

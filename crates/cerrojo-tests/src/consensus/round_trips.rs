@@ -71,6 +71,26 @@ pub async fn an_acquire_after_a_pause_takes_one_round_trip<S: Store>(site: Site<
     Ok(())
 }
 
+/// Just after a wait, a request goes straight to the queue. That must not last.
+pub async fn an_acquire_long_after_a_wait_takes_one_round_trip<S: Store>(site: Site<S>) -> Outcome {
+    let ((proxy, url), length) = (counted(&site, "")?, ttl(30_000));
+    let (holder, locks) = (site.locks().await?, S::open(&url).await?);
+    let fewest = fewest_round_trips(1, || async {
+        let held = holder.acquire(NAME).await.unwrap();
+        let waiter = Waiter::start(&locks, length);
+        site.until_queued(2).await.unwrap();
+        clock::sleep(millis(1_100)).await;
+        held.release().await.unwrap();
+        waiter.entered().await.unwrap().0.release().await.unwrap();
+        let (round_trips, guard) =
+            count(&proxy, locks.acquire(NAME).ttl(length).into_future()).await;
+        guard.unwrap().release().await.unwrap();
+        round_trips
+    });
+    assert_eq!(fewest.await, 1);
+    Ok(())
+}
+
 pub async fn a_cold_start_takes_few_round_trips<S: Store>(site: Site<S>) -> Outcome {
     let (proxy, url) = counted(&site, "")?;
     // The first client makes the store.

@@ -7,7 +7,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -36,6 +36,8 @@ pub(super) const TRIES_MAX: u32 = 3;
 pub(crate) const INSIST_FOR: Duration = Duration::from_secs(3);
 /// The pauses of `insist`. They are shorter than a newcomer's, so that a granted lock gets the next free connection.
 const INSIST_PAUSES: Pauses = Pauses::millis(5, 50);
+/// For how long a name counts as contended after a request has found it held. A free lock costs more by its queue than by a try.
+const CONTENDED_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Client<S: SessionStore> {
@@ -252,27 +254,29 @@ pub(super) fn ended_too_soon(name: &LockName) -> Error {
     Error::new(ErrorKind::Unavailable, message)
 }
 
-/// Whether the last request for a name had to wait. The next one then saves the try. Names share the flags, so it is only a hint.
+/// Until when a request for a name will probably have to wait, as the last one did. It then saves the try. Names share the entries, so it
+/// is only a hint.
 #[derive(Debug)]
-pub(super) struct Contention([AtomicBool; 256]);
+pub(super) struct Contention([AtomicU64; 256]);
 
 impl Default for Contention {
     fn default() -> Self {
-        Self(std::array::from_fn(|_| AtomicBool::new(false)))
+        Self(std::array::from_fn(|_| AtomicU64::new(0)))
     }
 }
 
 impl Contention {
-    fn of(&self, name: &LockName) -> Option<&AtomicBool> {
+    fn of(&self, name: &LockName) -> Option<&AtomicU64> {
         let [index, ..] = rapidhash::quality::SeedableState::fixed().hash_one(name).to_le_bytes();
         self.0.get(usize::from(index))
     }
 
     pub(super) fn is_likely(&self, name: &LockName) -> bool {
-        self.of(name).is_some_and(|flag| flag.load(Ordering::Relaxed))
+        self.of(name).is_some_and(|until| Instant::now().as_nanos() < until.load(Ordering::Relaxed))
     }
 
     pub(super) fn set(&self, name: &LockName, has_waited: bool) {
-        self.of(name).iter().for_each(|flag| flag.store(has_waited, Ordering::Relaxed));
+        let until = if has_waited { (Instant::now() + CONTENDED_FOR).as_nanos() } else { 0 };
+        self.of(name).iter().for_each(|entry| entry.store(until, Ordering::Relaxed));
     }
 }
