@@ -144,7 +144,7 @@ impl Running {
             Self::Redis(nodes) if nodes.len() == 1 => format!("redis://{hosts}"),
             // Nodes that have just been started have forgotten nothing, so they may vote at once. A busy machine must not make one look dead.
             Self::Redis(_) => format!("redlock://{hosts}?restart_grace_ms=0&node_limit_ms=2000"),
-            Self::Postgres(_) => format!("postgres://postgres@{hosts}/{DATABASE}"),
+            Self::Postgres(_) => format!("postgres://postgres@{hosts}/{DATABASE}?sslmode=disable"),
             Self::Etcd(_) => format!("etcd://{hosts}"),
             Self::ZooKeeper(_) => format!("zookeeper://{hosts}"),
         }

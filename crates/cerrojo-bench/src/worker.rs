@@ -31,9 +31,13 @@ pub(crate) fn run(role: &Role) -> Result<()> {
 /// Prints the bytes for each held lock, with the locker that a user of this store would take.
 async fn hold_many(many: &Many) -> Result<()> {
     let bytes = match FencedLocker::connect(&many.url).await {
-        Ok(locks) => bytes_of_each(many.count, async |name| locks.acquire(name).await).await?,
+        Ok(locks) => {
+            locks.acquire("bench/warm-up").await?.release().await?;
+            bytes_of_each(many.count, async |name| locks.acquire(name).await).await?
+        }
         Err(_) => {
             let locks = AnyLocker::connect(&many.url).await?;
+            locks.acquire("bench/warm-up").await?.release().await?;
             bytes_of_each(many.count, async |name| locks.acquire(name).await).await?
         }
     };
@@ -44,7 +48,6 @@ async fn bytes_of_each<G>(
     count: u32,
     acquire: impl AsyncFn(String) -> cerrojo::Result<G>,
 ) -> Result<f64> {
-    drop(acquire("bench/warm-up".to_owned()).await?);
     let (before, mut held) = (process::resident_bytes()?, Vec::new());
     for number in 0..count {
         held.push(acquire(format!("bench/held/{number}")).await?);

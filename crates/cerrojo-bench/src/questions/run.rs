@@ -43,7 +43,10 @@ fn add_cerrojo(question: &mut Question, args: &Args, runs: u32) -> Result<()> {
     for (at, build) in builds.iter().enumerate() {
         let url = store::local_url(&question.folder.path().join(format!("store-{at}")));
         let others = builds.iter().skip(1).filter(|_| at == 0).map(|other| other.name(BY_US));
-        let (by, cerrojo) = (others.chain([BY_FLOCK.to_owned()]).collect(), build.path.clone());
+        let by = others.chain([BY_FLOCK.to_owned()]).collect();
+        // As after an installation. The file that the linker has just written starts up to a quarter slower than its copy.
+        let cerrojo = question.folder.path().join(format!("cerrojo-{at}"));
+        std::fs::copy(&build.path, &cerrojo)?;
         question.add_in("", build.name(BY_US), by, move || {
             timed(runs, || with_true(&cerrojo, &["--store", &url, "run", "bench/run", "--"]))
         });
