@@ -141,7 +141,7 @@ async fn serve(parent: End) -> io::Result<()> {
 
 async fn connect(order: &HoldOrder, ttl: Ttl) -> Result<AnyLocker, Failure> {
     let pid = u32::try_from(order.pid).ok();
-    store::connect_for(&order.store, &order.lock_args, ttl, pid, order.output).await
+    store::connect_for(&order.store, &order.lock_args, Some(ttl), pid, order.output).await
 }
 
 async fn acquire_and_keep(

@@ -220,23 +220,24 @@ pub(crate) async fn waiters(
 pub(crate) async fn connect_to_acquire(
     url: &str,
     lock_args: &LockArgs,
-    ttl: Ttl,
+    first_ttl: Option<Ttl>,
     output: Output,
 ) -> Result<AnyLocker, Failure> {
-    connect_for(url, lock_args, ttl, Some(std::process::id()), output).await
+    connect_for(url, lock_args, first_ttl, Some(std::process::id()), output).await
 }
 
-/// Opens a store for a command that acquires. Others see `pid` as the holder.
+/// Opens a store for a command that acquires. Others see `pid` as the holder. A command that will detach its lease passes no
+/// [`first_ttl`](Options::first_ttl).
 pub(crate) async fn connect_for(
     url: &str,
     lock_args: &LockArgs,
-    ttl: Ttl,
+    first_ttl: Option<Ttl>,
     pid: Option<u32>,
     output: Output,
 ) -> Result<AnyLocker, Failure> {
     let mut options = Options::default();
     (options.identity.pid, options.identity.label) = (pid, lock_args.label.clone());
-    options.first_ttl = Some(ttl);
+    options.first_ttl = first_ttl;
     let store = connect_with_retries(url, options, lock_args, output).await?;
     default_folder::link_from_home(url);
     if url == "memory:" && !lock_args.quiet {

@@ -50,7 +50,7 @@ async fn acquire_and_detach(
     output: Output,
 ) -> Result<Exit, Failure> {
     // This process is gone in a moment; its parent is the script that has the lock.
-    let store = store::connect_for(store, &args.lock_args, args.ttl, system::parent(), output);
+    let store = store::connect_for(store, &args.lock_args, None, system::parent(), output);
     let store = match unless_interrupted(&mut signals, store).await {
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),

@@ -47,7 +47,7 @@ pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exi
     let (mut children, mut signals) = (signals::watch_children()?, signals::catch()?);
     let (names, lock_args) = (Names::from(&args.name), args.lock_args());
     let probes = &Probes::start(&args, output)?;
-    let connect = store::connect_to_acquire(url, &lock_args, args.job.ttl, output);
+    let connect = store::connect_to_acquire(url, &lock_args, Some(args.job.ttl), output);
     let store = match unless_interrupted(&mut signals, connect).await {
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),

@@ -74,7 +74,8 @@ impl Run<'_> {
         mut signals: Signals,
         children: &mut Children,
     ) -> Result<Exit, Failure> {
-        let (lock_args, ttl) = (&self.args.lock_args, self.args.job.ttl);
+        let RunArgs { lock_args, hold_at_least, job, .. } = self.args;
+        let ttl = hold_at_least.is_none().then_some(job.ttl);
         let store = store::connect_to_acquire(self.job.store, lock_args, ttl, self.job.output);
         let both = async { tokio::try_join!(store, guardian.started()) };
         let (store, group) = match unless_interrupted(&mut signals, both).await {
@@ -163,7 +164,7 @@ async fn without_command(
     output: Output,
 ) -> Result<Exit, Failure> {
     let mut signals = signals::catch()?;
-    let connect = store::connect_to_acquire(store, &args.lock_args, args.job.ttl, output);
+    let connect = store::connect_to_acquire(store, &args.lock_args, Some(args.job.ttl), output);
     let store = match unless_interrupted(&mut signals, connect).await {
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),

@@ -11,7 +11,7 @@ use libtest_mimic::Trial;
 
 use crate::{
     suite::{self, Facts, Place, Store},
-    world::World,
+    world::{World, eventually},
 };
 
 const PASSWORD: &str = "hush-hush";
@@ -93,10 +93,27 @@ impl Place for Site {
 }
 
 pub(crate) fn tests() -> Vec<Trial> {
-    suite::tests::<Servers>(&[&[(
-        "a_minimum_hold_above_the_longest_session_is_refused_before_the_job",
-        minimum_hold_above_the_longest_session,
-    )]])
+    suite::tests::<Servers>(&[&[
+        (
+            "a_minimum_hold_above_the_longest_session_is_refused_before_the_job",
+            minimum_hold_above_the_longest_session,
+        ),
+        (
+            "acquire_waits_until_it_has_the_connections_to_detach_its_lease",
+            acquire_on_a_full_machine,
+        ),
+    ]])
+}
+
+fn acquire_on_a_full_machine(_: &Servers) {
+    let server = ZooKeeperServer::builder().fast().option("maxClientCnxns", "2").start().unwrap();
+    let Site { world, .. } = &Site::on(Arc::new(server));
+    let holder = world.hold("x");
+    let acquire = world.start(&["acquire", "other", "--wait", "2m"]);
+    eventually("it says why it waits", || !acquire.said().is_empty());
+    world.let_go();
+    holder.finish().assert_code(0);
+    acquire.finish().assert_code(0);
 }
 
 fn minimum_hold_above_the_longest_session(servers: &Servers) {

@@ -25,7 +25,8 @@ pub struct Options {
     /// zero, so that a wrong address is noticed at once. For a program that starts together with its store.
     pub connect_patience: Duration,
     /// The TTL of a lock that the program acquires right after [`connect`](crate::connect). A store that needs a session for each TTL
-    /// may open that while it connects. Default: none.
+    /// may open that while it connects. Default: none. Leave it so for a lease that will be detached: that needs another connection, which
+    /// a ZooKeeper may refuse.
     pub first_ttl: Option<Ttl>,
     /// How many acquisitions may be pending at once; one more is [`ErrorKind::Unavailable`]. Default: 100,000.
     pub waiters_max: usize,

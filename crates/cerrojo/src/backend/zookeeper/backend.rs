@@ -191,7 +191,8 @@ impl ZooKeeperStore {
     ///
     /// A process needs its own session and this one at the same time to join a queue, and closes one of them while it
     /// waits. So the waiters always leave one connection free for the next holder. A process that is refused closes its
-    /// own session too, or all would hold one connection and wait for a second.
+    /// own session too, or all would hold one connection and wait for a second. A free lock can still take the last connection, in a
+    /// first session with its TTL.
     async fn beside_own(&self, timeout: Duration, end: SessionEnd) -> Result<Connection, ZkError> {
         if end == SessionEnd::Closed {
             self.own().await?;

@@ -131,8 +131,10 @@ impl Builder {
         self.try_set(|config| Ok(Config { has_ready_waiters: true, ..config }))
     }
 
-    /// The TTL of a lock that is acquired just after connecting. If that is 6 s or more, the first session gets it, which saves 4 round trips
-    /// and a connection.
+    /// The TTL of a lock that is acquired just after connecting. The first session gets it, which saves 4 round trips and a connection. It is
+    /// ignored below 6 s, and if each lock has its own session.
+    ///
+    /// Leave it out for a lease that will be detached. At `maxClientCnxns`, its holder would have no connection to give up for that.
     #[must_use]
     pub fn first_ttl(self, ttl: Ttl) -> Self {
         self.try_set(|config| Ok(Config { first_ttl: Some(ttl), ..config }))

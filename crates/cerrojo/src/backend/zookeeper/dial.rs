@@ -1,7 +1,11 @@
 //! Opening sessions, each with a connection of its own.
 
 use std::{
-    io::{self, Read},
+    io::{
+        self,
+        ErrorKind::{BrokenPipe, ConnectionReset},
+        Read,
+    },
     net::{TcpStream, ToSocketAddrs},
     sync::{
         Arc, OnceLock,
@@ -63,10 +67,13 @@ struct Servers {
 
 fn hangs_up(address: &str) -> io::Result<bool> {
     let Some(address) = address.to_socket_addrs()?.next() else { return Ok(false) };
-    let mut stream = TcpStream::connect_timeout(&address, SILENCE)?;
-    stream.set_read_timeout(Some(SILENCE))?;
-    match stream.read(&mut [0]) {
-        Err(error) => Ok(error.kind() == io::ErrorKind::ConnectionReset),
+    let listen = |mut stream: TcpStream| {
+        stream.set_read_timeout(Some(SILENCE))?;
+        stream.read(&mut [0])
+    };
+    // A server that is near may hang up before `connect` has returned.
+    match TcpStream::connect_timeout(&address, SILENCE).and_then(listen) {
+        Err(error) => Ok(matches!(error.kind(), ConnectionReset | BrokenPipe)),
         Ok(said) => Ok(said == 0),
     }
 }

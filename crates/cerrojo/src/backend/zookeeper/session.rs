@@ -492,7 +492,7 @@ impl Session for ZooKeeperSession {
 
     /// Only the next waiter does, or the waiters could take all connections.
     fn prepares_grant(&self, entry: &Entry) -> bool {
-        self.tree.has_ready_waiters && entry.is_next()
+        self.tree.has_ready_waiters && entry.is_next() && entry.share.is_exclusive()
     }
 
     async fn turn(&self, entry: &mut Entry) -> Result<Option<Position>> {
