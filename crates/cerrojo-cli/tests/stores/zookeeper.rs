@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use cerrojo_testbed::{Shared, ZooKeeperServer};
+use cerrojo_testbed::{Shared, ZooKeeperBuilder, ZooKeeperServer};
 use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
@@ -39,8 +39,8 @@ impl Site {
 }
 
 /// Sessions may last for as long as any TTL of the tests.
-fn start() -> ZooKeeperServer {
-    ZooKeeperServer::builder().fast().option("maxSessionTimeout", "3600000").start().unwrap()
+fn builder() -> ZooKeeperBuilder {
+    ZooKeeperServer::builder().fast().option("maxSessionTimeout", "3600000")
 }
 
 impl Store for Servers {
@@ -57,11 +57,11 @@ impl Store for Servers {
     }
 
     fn site(&self) -> Box<dyn Place> {
-        Box::new(Site::on(self.0.get_or_start(|| Ok(start())).unwrap()))
+        Box::new(Site::on(self.0.get_or_start(|| builder().start()).unwrap()))
     }
 
     fn alone(&self) -> Box<dyn Place> {
-        Box::new(Site::on(Arc::new(start())))
+        Box::new(Site::on(Arc::new(builder().start().unwrap())))
     }
 }
 
@@ -106,7 +106,7 @@ pub(crate) fn tests() -> Vec<Trial> {
 }
 
 fn acquire_on_a_full_machine(_: &Servers) {
-    let server = ZooKeeperServer::builder().fast().option("maxClientCnxns", "2").start().unwrap();
+    let server = builder().option("maxClientCnxns", "2").start().unwrap();
     let Site { world, .. } = &Site::on(Arc::new(server));
     let holder = world.hold("x");
     let acquire = world.start(&["acquire", "other", "--wait", "2m"]);

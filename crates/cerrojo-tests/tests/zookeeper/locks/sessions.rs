@@ -62,6 +62,8 @@ pub(crate) async fn the_first_session_serves_a_holder_and_is_closed_by_a_waiter(
     let waiter = Waiter::start(&other, length);
     until("a waiter", async || Ok(other.waiters(waiter::NAME).await?.len() == 1)).await?;
     until("one connection each", async || Ok(proxy.counts()?.connections_open == 2)).await?;
+    other.waiters(waiter::NAME).await?;
+    assert_eq!(proxy.counts()?.connections_open, 2, "it reads in another session");
     assert!(proxy.counts()?.connections_seen >= 3, "it waits in its first session");
     guard.release().await?;
     Ok(waiter.entered().await?.0.release().await?)
