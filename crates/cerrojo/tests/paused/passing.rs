@@ -283,10 +283,8 @@ fn a_swap_that_outlasts_its_runtime_is_followed_by_a_clean_up() -> Result<()> {
     faults.plan(Call::Release, Fault::Hangs, 1);
     let mut releasing = Box::pin(first.release());
     runtime.block_on(async { assert!((&mut releasing).now_or_never().is_none()) });
-    drop((runtime, second));
-    let before = faults.count(Call::GiveBack);
-    drop(releasing);
-    assert_eq!(faults.count(Call::GiveBack), before + 1);
+    drop((runtime, second, releasing));
+    assert_eq!(faults.count(Call::GiveBack), 3, "two by the successor, and one after the swap");
     Ok(())
 }
 
