@@ -26,6 +26,7 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
     // Proves: runner
     ("no_command_starts_once_its_termination_has_begun", loss_at_the_launcher),
     ("a_command_that_is_not_there_is_a_usage_error", no_command),
+    ("a_command_that_cannot_start_runs_no_exit_handler_of_the_guardian", exit_handler),
     ("a_script_with_carriage_returns_is_told_so", carriage_return),
     ("a_lock_that_is_held_around_the_command_is_refused_at_once", held_around),
     ("a_service_with_sockets_gets_them", sockets),
@@ -234,4 +235,20 @@ fn sockets() {
     let run = Running::start(command).finish();
     run.assert_code(0);
     assert!(run.stdout.starts_with("socket:["), "{run:?}");
+}
+
+/// A handler of a preloaded library may wait for a thread, which a fork lacks. The lock would then stay held.
+fn exit_handler() {
+    const LIBRARY: &str = "#include <unistd.h>
+        static pid_t loaded_in;
+        __attribute__((constructor)) static void load(void) { loaded_in = getpid(); }
+        __attribute__((destructor)) static void unload(void) { if (getpid() != loaded_in) link(\"x.c\", \"ran\"); }";
+    let world = World::new();
+    fs::write(world.path("x.c"), LIBRARY).unwrap();
+    let mut cc = world.prepare(Command::new("cc"));
+    assert!(cc.args(["-shared", "-fPIC", "-w", "-o", "x.so", "x.c"]).status().unwrap().success());
+    let mut run = world.command();
+    run.env("LD_PRELOAD", world.path("x.so")).args(["run", "x", "--", "./missing"]);
+    Running::start(run).finish().assert_code(127);
+    assert!(!world.path("ran").exists());
 }

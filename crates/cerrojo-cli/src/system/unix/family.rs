@@ -61,17 +61,22 @@ impl Family {
         let mut descendants = Descendants::new()?;
         // The command inherits the runner's signal mask, so ours is changed later.
         #[allow(unsafe_code, reason = "no safe crate can know how many threads there are")]
-        // SAFETY: the guardian starts no thread before its launcher.
+        // SAFETY: the guardian starts no thread before its launcher. A preloaded library may have, so the child runs none of its exit
+        // handlers, and of its own calls only `malloc` takes a lock, which `fork` looks after.
         let ForkResult::Parent { child } = (unsafe { fork() })? else {
             drop(own);
             if inherit(ends).and_then(|()| extras::set_name(c"lock-launcher")).is_ok() {
                 let _failure = main(words);
             }
-            std::process::exit(1)
+            signal_hook::low_level::exit(1)
         };
         drop(ends);
         let leader = Pid::from_raw(child.as_raw()).ok_or(Errno::SRCH)?;
-        process::setpgid(Some(leader), Some(leader))?;
+        match process::setpgid(Some(leader), Some(leader)) {
+            // It has ended already, as it does when the runner is gone.
+            Ok(()) | Err(Errno::SRCH) => {}
+            Err(error) => return Err(error.into()),
+        }
         // The command may leave its group.
         descendants.note(leader);
         let mut blocked = SigSet::all();
