@@ -25,7 +25,7 @@ const BAR_WIDTH_MAX: f64 = 62.0;
 const LINE_HEIGHT: usize = 17;
 const WIDTH: usize = BARS_LEFT + COLUMNS.len() * COLUMN_WIDTH + 8;
 
-const TITLE: &str = "Per second. Each bar is scaled to the longest one of its store and column.";
+const TITLE: &str = "Per second. Each bar is scaled to the longest one of its store and column. A client that takes the lock again makes a turn, but no hand-off.";
 
 /// `None` if none of the columns was measured. Builds of other commits are left out.
 pub(crate) fn of(outcomes: &[Outcome]) -> Option<String> {

@@ -59,10 +59,14 @@ fn measure(args: &Args) -> Result<bool> {
         let all = serde_json::json!({ "machine": machine, "outcomes": outcomes });
         fs::write(file, serde_json::to_vec_pretty(&all)?)?;
     }
-    if let Some(chart) = chart::of(&outcomes) {
+    if outcomes.iter().all(|outcome| outcome.is_good() && outcome.lines.is_empty()) {
+        return Err("nothing was measured: no lock fits these options".into());
+    }
+    let is_good = outcomes.iter().all(Outcome::is_good);
+    if let Some(chart) = chart::of(&outcomes).filter(|_| is_good) {
         let file = args.chart()?;
         fs::write(&file, chart)?;
         print_line(&format!("\nThe chart is in {}.", file.display()))?;
     }
-    Ok(outcomes.iter().all(Outcome::is_good))
+    Ok(is_good)
 }

@@ -14,7 +14,12 @@ mod scale;
 mod speed;
 mod transaction;
 
-use crate::{Result, args::Args, harness::Question, table::SERVE};
+use crate::{
+    Result,
+    args::Args,
+    harness::Question,
+    table::{SERVE, groups},
+};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
@@ -91,6 +96,9 @@ fn chosen_names(args: &Args) -> Result<Vec<&'static str>> {
     for text in args.only.iter().map(String::as_str) {
         let is_meant =
             |name: &&str| if all.contains(&text) { *name == text } else { name.contains(text) };
+        if !all.contains(&text) && groups().contains(&text) {
+            return Err(format!("`{text}` is a lock, not a question: use `--lock {text}`").into());
+        }
         if !all.iter().any(is_meant) {
             return Err(format!("no question `{text}`; there are {}", all.join(", ")).into());
         }
@@ -114,6 +122,7 @@ mod tests {
         assert_eq!(chosen_names(&args("bench run")).unwrap(), ["run"]);
         assert_eq!(chosen_names(&args("bench ru")).unwrap(), ["run", "run50"]);
         assert!(chosen_names(&args("bench run nothing")).is_err());
+        assert!(chosen_names(&args("bench redis")).is_err());
     }
 
     #[test]

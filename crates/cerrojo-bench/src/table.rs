@@ -79,7 +79,7 @@ pub(crate) static LOCKS: &[Lock] = &[
     lock(ZooKeeper, "Curator", Peer::Curator).on_request(),
     lock(ZooKeeper, "kazoo", Peer::Kazoo).on_request(),
     lock(Local, "Cerrojo on local", Peer::Serve).over_http(),
-    lock(Etcd, "Cerrojo on etcd", Peer::Serve).over_http().on_request(),
+    lock(Etcd, "Cerrojo on etcd", Peer::Serve).over_http(),
     lock(Etcd, "etcd's gateway", Peer::Gateway).over_http(),
 ];
 

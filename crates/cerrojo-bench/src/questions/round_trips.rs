@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{AnyGuard, AnyLocker, Deadline, clock};
+use cerrojo::{AnyGuard, AnyLocker, Deadline, OwnerId, clock};
 use cerrojo_testbed::{Proxy, RoundTrips};
 
 use crate::{
@@ -61,6 +61,11 @@ pub(super) fn question(args: &Args) -> Result<Question> {
     Ok(question)
 }
 
+/// As the name of a scheduled job, of which ZooKeeper keeps nothing after a minute.
+fn unused_name() -> String {
+    OwnerId::random().to_hex()
+}
+
 impl Counted {
     fn start(store: Store, options: &'static str, folder: &Path) -> Result<Self> {
         let store = store.start(folder)?;
@@ -98,12 +103,12 @@ impl Counted {
     /// Counts each of the [`FIGURES`] once.
     async fn attempt(&self) -> Result<[u32; FIGURES.len()]> {
         let url = self.url();
-        // The first client of a store or a name sets it up, which is no part of a cold start.
+        // The first client of a store sets it up, which is no part of a cold start.
         let other = AnyLocker::connect(&url).await?;
         other.acquire(NAME).await?.release().await?;
         let start = async {
             let locks = AnyLocker::connect(&url).await?;
-            Ok((locks.acquire(NAME).await?, locks))
+            Ok((locks.acquire(unused_name()).await?, locks))
         };
         let (cold, (guard, locks)) = self.count(start).await?;
         guard.release().await?;
@@ -153,7 +158,7 @@ impl Counted {
         // The first run sets the store up.
         for _ in 0..=ATTEMPTS {
             let mut run = Command::new(program);
-            run.args(["--store", &self.url(), "run", NAME, "--quiet", "--", "cat"]);
+            run.args(["--store", &self.url(), "run", &unused_name(), "--quiet", "--", "cat"]);
             let granted = async {
                 let mut child = run.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
                 child.stdin.as_mut().ok_or("no input")?.write_all(b"\n")?;

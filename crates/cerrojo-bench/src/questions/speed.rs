@@ -28,7 +28,8 @@ use crate::{
     table::{LOCKS, Load, Lock, Setting, groups},
 };
 
-const ASKS: &str = "acquire and release at once, again and again. The CPU is that of one cycle";
+const ASKS: &str = "acquire and release at once, again and again. The CPU is that of one grant. A client that takes the lock again is a repeat: \
+    it counts as a turn, but not as a hand-off";
 /// An even number, so that each order of the contestants comes equally often.
 const ROUNDS: u32 = 4;
 
@@ -159,7 +160,7 @@ impl Entrant {
         let round = self
             .run(fleet, &[store.pids(), Vec::from_iter(server.as_ref().map(Server::pid))].concat());
         frozen.map(|node| node.thaw()).transpose()?;
-        Ok(round?.figures(self.setting))
+        round?.figures(self.setting)
     }
 
     fn run(&self, mut fleet: Fleet, servers: &[u32]) -> Result<Round> {

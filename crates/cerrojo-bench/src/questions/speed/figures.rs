@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 use cerrojo_bench::fleet::Cycle;
 
 use crate::{
+    Result,
     harness::Measurement,
     stats::Spread,
     table::{Load, Setting},
@@ -24,29 +25,38 @@ pub(super) struct Round {
 }
 
 impl Round {
-    pub(super) fn figures(mut self, Setting { load, clients, .. }: Setting) -> Measurement {
+    pub(super) fn figures(mut self, Setting { load, clients, .. }: Setting) -> Result<Measurement> {
         self.cycles.sort_by_key(|cycle| cycle.acquired);
         let (counted, waiting) = (self.granted_within(), self.waiting_within());
+        if counted.is_empty() {
+            return Err("no lock was granted in the time that counts".into());
+        }
         let count = if load == Load::HandOffs { passed_on(counted).count() } else { counted.len() };
         let seconds = self.window.end.abs_diff(self.window.start).as_secs_f64();
-        let us = |seconds: f64| seconds * 1e6 / counted.len().max(1) as f64;
+        let us = |seconds: f64| seconds * 1e6 / counted.len() as f64;
         let measurement = Measurement::default()
             .figure("per second", "", vec![count as f64 / seconds])
+            .figure(
+                "with repeats",
+                "",
+                Vec::from_iter((load == Load::HandOffs).then_some(counted.len() as f64 / seconds)),
+            )
             .figure("server's CPU", "µs", Vec::from_iter(self.servers_s.map(us)))
             .figure("clients' CPU", "µs", vec![us(self.clients_s)]);
         if !matches!(load, Load::HandOffs | Load::Turns) {
-            return measurement;
+            return Ok(measurement);
         }
         let waits = waiting.map(|cycle| ms(cycle.asked, cycle.acquired));
         let waits = Spread::of(&Vec::from_iter(waits));
         let gaps = passed_on(counted).map(|(one, next)| ms(one.released, next.acquired));
         let gaps = Spread::of(&Vec::from_iter(gaps));
-        measurement
+        Ok(measurement
             .figure("to next holder", "ms", Vec::from_iter(gaps.map(|it| it.median)))
             .figure("p99 wait", "ms", Vec::from_iter(waits.map(|it| it.p99)))
+            .figure("longest wait", "ms", Vec::from_iter(waits.map(|it| it.max)))
             .figure("most by fewest turns", "", vec![imbalance(counted, clients as usize)])
             .figure("overtaken", "%", vec![overtaken(counted)])
-            .violations(Vec::from_iter(self.cycles.array_windows().find_map(overlap)))
+            .violations(Vec::from_iter(self.cycles.array_windows().find_map(overlap))))
     }
 
     /// The window by the workers' clock.
