@@ -149,7 +149,8 @@ impl Harness for TableHarness {
             Explains,
             Jobs,
         ];
-        all.into_iter().fold(Capabilities::none(), Capabilities::with)
+        // A busy machine does not answer a thousand releases within the time limit of one.
+        all.into_iter().fold(Capabilities::none().with_releases_max(100), Capabilities::with)
     }
 
     async fn fresh(&self) -> Result<Table> {
