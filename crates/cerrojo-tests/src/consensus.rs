@@ -111,6 +111,8 @@ pub fn fast_paths<S: Store>(sites: &Sites<S>) -> Vec<Trial> {
         shortcuts::a_swap_that_is_cut_leaves_one_entry,
         shortcuts::the_entry_of_an_unanswered_swap_is_not_left_behind,
         shortcuts::a_swap_gives_the_lock_a_new_owner_and_a_greater_token,
+        shortcuts::a_swap_after_a_pause_starts_the_ttl_anew,
+        shortcuts::a_swap_in_an_ended_session_is_lost_and_the_next_task_gets_another,
         shortcuts::a_swap_lets_a_waiter_in_and_leaves_no_entry,
         shortcuts::a_swap_ends_a_broken_hold_and_leaves_the_next_holder_alone,
         shortcuts::a_waiter_does_not_keep_a_silent_holder_alive,

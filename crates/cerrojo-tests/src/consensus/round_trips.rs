@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use cerrojo::{
-    Deadline, Locker, clock,
+    Deadline, Locker, Ttl, clock,
     spi::{Lease, Request},
 };
 use cerrojo_testbed::{Proxy, fewest_round_trips};
 
-use super::{site::Site, store::Store};
+use super::{
+    site::Site,
+    store::{Fenced, Store},
+};
 use crate::{
     checks::granted,
     test::Outcome,
@@ -54,20 +57,28 @@ pub async fn a_warm_acquire_and_a_release_take_one_round_trip_each<S: Store>(
     Ok(())
 }
 
-/// After a twentieth of the TTL, a grant needs a new heartbeat. The pause is short, because the tests' ZooKeeper removes the lock's
-/// node within a second.
-pub async fn an_acquire_after_a_pause_takes_one_round_trip<S: Store>(site: Site<S>) -> Outcome {
-    let (proxy, url) = counted(&site, "")?;
-    let (locks, length) = (S::open(&url).await?, ttl(6_000));
+/// The count of one acquire. Its release is not counted.
+async fn of_an_acquire(proxy: &Proxy, locks: &Locker<impl Fenced>, length: Ttl) -> u32 {
+    let (round_trips, guard) = count(proxy, locks.acquire(NAME).ttl(length).into_future()).await;
+    guard.unwrap().release().await.unwrap();
+    round_trips
+}
+
+/// The least count of an acquire whose session needs a new heartbeat, as it does after a twentieth of the TTL.
+pub async fn after_a_pause<S: Store>(site: &Site<S>, length: Ttl, expected: u32) -> Outcome<u32> {
+    let (proxy, url) = counted(site, "")?;
+    let locks = S::open(&url).await?;
     locks.acquire(NAME).ttl(length).await?.release().await?;
-    let fewest = fewest_round_trips(1, || async {
+    let fewest = fewest_round_trips(expected, || async {
         clock::sleep(length.get() / 15).await;
-        let (round_trips, guard) =
-            count(&proxy, locks.acquire(NAME).ttl(length).into_future()).await;
-        guard.unwrap().release().await.unwrap();
-        round_trips
+        of_an_acquire(&proxy, &locks, length).await
     });
-    assert_eq!(fewest.await, 1);
+    Ok(fewest.await)
+}
+
+/// The pause is short, because the tests' ZooKeeper removes the lock's node within a second.
+pub async fn an_acquire_after_a_pause_takes_one_round_trip<S: Store>(site: Site<S>) -> Outcome {
+    assert_eq!(after_a_pause(&site, ttl(6_000), 1).await?, 1);
     Ok(())
 }
 
@@ -82,10 +93,7 @@ pub async fn an_acquire_long_after_a_wait_takes_one_round_trip<S: Store>(site: S
         clock::sleep(millis(1_100)).await;
         held.release().await.unwrap();
         waiter.entered().await.unwrap().0.release().await.unwrap();
-        let (round_trips, guard) =
-            count(&proxy, locks.acquire(NAME).ttl(length).into_future()).await;
-        guard.unwrap().release().await.unwrap();
-        round_trips
+        of_an_acquire(&proxy, &locks, length).await
     });
     assert_eq!(fewest.await, 1);
     Ok(())

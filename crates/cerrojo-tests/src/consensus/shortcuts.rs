@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cerrojo::{
-    Break, ErrorKind, Locker, clock,
+    Break, ErrorKind, Instant, Locker, clock,
     spi::{Acquired, Backend, Inspect, Lease, Request},
 };
 use cerrojo_testbed::{Direction, Proxy};
@@ -121,6 +121,33 @@ pub async fn a_swap_ends_a_broken_hold_and_leaves_the_next_holder_alone<S: Store
     assert_eq!(kind(lease.swap(&request()).await), Some(ErrorKind::Lost));
     assert_eq!(site.queue(NAME)?.len(), 1);
     Ok(held.release().await?)
+}
+
+/// The next task would otherwise get what the tasks before it have left of the TTL.
+pub async fn a_swap_after_a_pause_starts_the_ttl_anew<S: Store>(site: Site<S>) -> Outcome {
+    let (store, length) = (S::connect(&site.url("")).await?, ttl(30_000));
+    let request = || Request::new(NAME.parse().unwrap(), length).with_wait(LONG);
+    let mut lease = granted(&store, &request()).await?;
+    clock::sleep(length.get() / 15).await;
+    let asked = Instant::now();
+    assert!(lease.swap(&request()).await?);
+    assert!(lease.counted_from() + length.get() / 20 >= asked);
+    Ok(lease.release().await?)
+}
+
+pub async fn a_swap_in_an_ended_session_is_lost_and_the_next_task_gets_another<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let store = S::connect(&site.url("")).await?;
+    let (mut lease, next) = (granted(&store, &request()).await?, request());
+    let (session, number) = (site.first(NAME)?.session, lease.grant().number);
+    site.end_session(session)?;
+    site.until_queued(0).await?;
+    let swapped = kind(lease.swap(&next).await);
+    assert!(matches!(swapped, Some(ErrorKind::Lost | ErrorKind::Indeterminate)), "{swapped:?}");
+    let mut lease = after_unknown(&store, lease, &next).await?;
+    assert!(lease.grant().number > number && site.first(NAME)?.session != session);
+    Ok(lease.release().await?)
 }
 
 pub async fn a_swap_that_is_cut_leaves_one_entry<S: Store>(site: Site<S>) -> Outcome {

@@ -46,7 +46,11 @@ fn all(shared: &Shared) -> Vec<Trial> {
         store::a_cluster_that_has_no_leader_yet_is_waited_for,
         store::a_frozen_member_is_soon_left,
     ]);
-    all.extend(consensus::fast_paths(&Sites::default()));
+    let sites = Sites::default();
+    all.extend(named![|name, proof| sites.single(name, proof);
+        sessions::the_heartbeat_of_a_ttl_that_may_have_checkpoints_is_confirmed_after_it,
+    ]);
+    all.extend(consensus::fast_paths(&sites));
     all
 }
 

@@ -8,11 +8,14 @@ use cerrojo::{
 };
 use cerrojo_testbed::{Direction, Proxy};
 use cerrojo_tests::{
-    LONG, Outcome, batched_renewals, connected, consensus::forks, eventually, millis, ttl,
+    LONG, Outcome, batched_renewals, connected,
+    consensus::{forks, round_trips},
+    eventually, millis, ttl,
 };
 use futures_util::future::try_join_all;
 
 use super::site::{NAME, Site};
+use crate::faults;
 
 pub(crate) async fn the_url_alone_opens_a_fenced_store(site: Site) -> Outcome {
     let url = site.url();
@@ -20,6 +23,14 @@ pub(crate) async fn the_url_alone_opens_a_fenced_store(site: Site) -> Outcome {
         AnyLocker::Fenced(locks) => Ok(locks.acquire(NAME).await?.release().await?),
         _ => Err("etcd is not fenced".into()),
     }
+}
+
+/// A new leader does not restart such a TTL. So a read that is sent beside the heartbeat would prove nothing.
+pub(crate) async fn the_heartbeat_of_a_ttl_that_may_have_checkpoints_is_confirmed_after_it(
+    site: faults::site::Site,
+) -> Outcome {
+    assert_eq!(round_trips::after_a_pause(&site, ttl(301_000), 2).await?, 2);
+    Ok(())
 }
 
 /// Each call uses a new locker, as `cerrojo renew` and `cerrojo release` do.
