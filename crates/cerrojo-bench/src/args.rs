@@ -29,7 +29,7 @@ pub(crate) struct Args {
     /// The length of each measurement in `speed`. Default: up to a second, by lock and load.
     #[arg(long, value_name = "MS", value_parser = milliseconds)]
     pub(crate) length: Option<Duration>,
-    /// Adds the further peers to `speed`: those in other languages, more locks in SQL, and Cerrojo's server on etcd.
+    /// Adds the further peers to `speed`: those in other languages, and more locks in SQL.
     #[arg(long)]
     pub(crate) all_peers: bool,
     /// Also measures the library of this commit, in `speed` and `memory`.

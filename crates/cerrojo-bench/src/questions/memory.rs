@@ -19,13 +19,6 @@ pub(super) fn of_locks(args: &Args) -> Result<Question> {
     let (count, builds) = (if args.quick { 1_000 } else { 5_000 }, args.libraries()?);
     for store in args.stores() {
         for (at, build) in builds.iter().enumerate() {
-            if at > 0 && matches!(store, Store::Redis | Store::Redlock) {
-                let (name, store) = (build.name("Cerrojo"), store.name());
-                question
-                    .left_out
-                    .push(format!("{name} on {store}: older workers hold only fenced locks"));
-                continue;
-            }
             let others = builds.iter().skip(1).filter(|_| at == 0).map(|it| it.name("Cerrojo"));
             let (folder, worker) = (question.folder.path().to_owned(), build.path.clone());
             question.add_in(store.name(), build.name("Cerrojo"), others.collect(), move || {
