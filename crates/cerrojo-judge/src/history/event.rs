@@ -336,6 +336,9 @@ pub struct Bounds {
     /// Whether clients send copies of a late request, as those of `http://` do. One may be granted after its owner's release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sends_copies: bool,
+    /// Whether clients race for one record, as in a bucket. A far waiter may then fail to leave the queue, though no request is lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_races: bool,
 }
 
 /// A fault that makes messages late, and loses or closes nothing: a distance, a stall, a stopped process.

@@ -302,9 +302,10 @@ fn bounds_of(url: &str) -> Bounds {
         silent_waiter_ms: 7000,
         validity_percent: 99,
         sends_copies: false,
+        has_races: false,
     };
     // A newcomer allows 10 s for the store's clock, which it reads in whole seconds.
-    let of_records = Bounds { call_limit_ms: 5000, late_end_ms: 12_000, ..usual };
+    let of_records = Bounds { call_limit_ms: 5000, late_end_ms: 12_000, has_races: true, ..usual };
     let is = |schemes: &[&str]| schemes.iter().any(|scheme| url.starts_with(scheme));
     if is(&["local:"]) {
         Bounds { call_limit_ms: 5000, silent_waiter_ms: 2500, ..usual }
@@ -333,6 +334,7 @@ fn bounds_of(url: &str) -> Bounds {
             silent_waiter_ms: 25_000,
             validity_percent: 66,
             sends_copies: true,
+            has_races: true,
             ..usual
         }
     }

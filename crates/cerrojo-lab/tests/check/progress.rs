@@ -30,6 +30,7 @@ fn story_on(servers: &[&str], script: Script) -> Story {
         silent_waiter_ms: 5000,
         validity_percent: 99,
         sends_copies: false,
+        has_races: false,
     };
     let servers = servers.iter().map(ToString::to_string).collect();
     let start = Event::Start(Start { servers, ..Start::default() });
@@ -72,9 +73,13 @@ impl Story {
         Self(self.0.with(Event::Fault(Fault { at_ns, until_ns, on, ..Fault::default() })), self.1)
     }
 
-    fn with_copies(mut self) -> Self {
+    fn with_copies(self) -> Self {
+        self.bounded(|bounds| bounds.sends_copies = true)
+    }
+
+    fn bounded(mut self, change: impl FnOnce(&mut Bounds)) -> Self {
         let Some(Note::Bounds(bounds)) = self.1.first_mut() else { panic!("no bounds") };
-        bounds.sends_copies = true;
+        change(bounds);
         self
     }
 
@@ -334,6 +339,20 @@ fn a_refusal_needs_a_holder_that_excludes_or_a_waiter_behind_one() {
         try_at(held().call("a", Op::Release, [10, 11], Outcome::Refused), 500).broken(),
         [NeedlessRefusal]
     );
+}
+
+#[test]
+fn a_far_waiter_may_leave_its_place_behind_only_where_clients_race() {
+    let broken = |has_races, by_ms| {
+        let waited = refused(held_for(60_000), "c", [100, 2_000]);
+        let free = waited.ok("a", Op::Release, [2_100, 2_101]);
+        let story = try_at(free, 3_000).delay("c", [0, 2_500], Some(by_ms));
+        story.bounded(|bounds| bounds.has_races = has_races).broken()
+    };
+    assert_eq!(broken(true, 300), []);
+    for (has_races, by_ms) in [(false, 300), (true, 10)] {
+        assert_eq!(broken(has_races, by_ms), [ProgressRule::NeedlessRefusal]);
+    }
 }
 
 #[test]

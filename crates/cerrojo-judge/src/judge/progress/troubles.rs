@@ -109,10 +109,13 @@ impl<'a> Troubles<'a> {
         self.meeting(client, during).filter_map(over).max()
     }
 
-    /// Whether a request that `client` sent within this call may have failed. A delay does that only if the call was long.
+    /// Whether a request that `client` sent within this call may have failed. A delay does that only if the call was long. It must
+    /// come near the call's limit, unless each lost race costs it further round trips.
     pub(super) fn may_lose_a_request(&self, client: &str, during: Interval) -> bool {
         let is_long = during.1 - during.0 >= nanos(self.bounds.call_limit_ms) / 2;
-        self.breaks(client, during) || is_long && self.over(client, during).is_some()
+        let is_slow = self.over(client, during).is_some()
+            || self.bounds.has_races && self.may_fail(client, during);
+        self.breaks(client, during) || is_long && is_slow
     }
 
     /// By when the last request of this call has arrived, if one may have outlived the call. The first copy is sent after a
