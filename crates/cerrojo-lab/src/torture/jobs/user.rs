@@ -195,6 +195,10 @@ impl Player<'_> {
         if let Act::Run(_, work) | Act::Lead(_, work) = &mut act {
             work.length = self.world.shorten(work.length);
         }
+        // A user keeps one lease at a time. That release may fail, so it comes before the choice of an owner.
+        if self.kept.is_some() && matches!(act, Act::Keep(..) | Act::Resume(_)) {
+            self.act(Act::LetGo, String::new(), None)?;
+        }
         let owner = match &mut act {
             Act::Keep(request, _)
             | Act::Take(request)
@@ -212,10 +216,6 @@ impl Player<'_> {
         // A guard is not told of a release by owner id, so its own user releases through it.
         if act == Act::Release && owner == self.kept {
             act = Act::LetGo;
-        }
-        // A user keeps one lease at a time.
-        if self.kept.is_some() && matches!(act, Act::Keep(..) | Act::Resume(_)) {
-            self.act(Act::LetGo, String::new(), None)?;
         }
         owner.map_or(Ok(()), |owner| self.act(act, owner, step.polls_max))
     }
