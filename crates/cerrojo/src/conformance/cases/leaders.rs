@@ -4,6 +4,7 @@ use std::{ops::ControlFlow, time::Duration};
 
 use tokio::sync::{mpsc, oneshot};
 
+use super::waiting::until_they_wait;
 use crate::{
     Break, Leaders, Locker, Ttl, clock,
     conformance::{
@@ -92,8 +93,9 @@ pub(super) async fn a_leader_that_resigns_lets_another_win<H: Harness>(site: Sit
     let story = async {
         let (mut term, mut changes) = (next_term(&mut terms).await?, 0);
         for _ in 0..4 {
-            // After this pause, the other candidate is waiting for the lock.
-            clock::sleep(one.stand_back(ttl) + Duration::from_millis(200)).await;
+            // The last leader stands again after this pause.
+            clock::sleep(one.stand_back(ttl)).await;
+            until_they_wait(&site, &one, 1).await?;
             let last = term.candidate;
             check!(term.resign.send(ControlFlow::Continue(())).is_ok(), "the term ended by itself");
             term = next_term(&mut terms).await?;

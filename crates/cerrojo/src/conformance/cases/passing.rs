@@ -11,16 +11,16 @@ use std::{
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
-use super::{owners::token_of, tokens::Rising};
+use super::{owners::token_of, tokens::Rising, waiting::until_they_wait};
 use crate::{
     Break, ErrorKind, Locker, Ttl, clock,
     conformance::{
         Call, Capability, Fault,
-        checks::{Failure, PATIENCE, Verdict, check, soon},
+        checks::{Failure, PATIENCE, Verdict, check},
         harness::Harness,
         site::{Site, enter, granted, job},
     },
-    spi::{Backend, Inspect, Lease, Request},
+    spi::{Inspect, Lease, Request},
 };
 
 async fn join(mut tasks: JoinSet<Verdict>) -> Verdict {
@@ -28,17 +28,6 @@ async fn join(mut tasks: JoinSet<Verdict>) -> Verdict {
         task??;
     }
     Ok(())
-}
-
-/// Waits until the store lists a waiter.
-async fn until_one_waits(locker: &Locker<impl Backend>) -> Verdict {
-    soon("a waiter", async {
-        while locker.waiters(&job()?).await?.is_empty() {
-            clock::sleep(Duration::from_millis(2)).await;
-        }
-        Ok(())
-    })
-    .await?
 }
 
 // Proves: passing
@@ -137,7 +126,7 @@ pub(super) async fn passing_overtakes_no_waiter_of_another_locker<H: Harness>(
     };
     let guard = ours.acquire(job()?).ttl(ttl).passing().await?;
     let later = async {
-        until_one_waits(&ours).await?;
+        until_they_wait(&site, &ours, 1).await?;
         let turns = join_all([(); 3].map(|()| take_turn(&ours, "later")));
         let (turns, released) = tokio::join!(biased; turns, guard.release());
         turns.into_iter().try_for_each(|turn| turn)?;

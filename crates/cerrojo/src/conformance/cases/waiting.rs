@@ -205,7 +205,7 @@ pub(super) async fn a_grant_with_a_late_reply_gets_a_full_validity<H: Harness>(
 }
 
 /// Returns when the store has this many waiters, the last of which has just asked.
-async fn until_they_wait<H: Harness, B: Backend>(
+pub(super) async fn until_they_wait<H: Harness, B: Backend>(
     site: &Site<H>,
     locker: &Locker<B>,
     count: usize,
