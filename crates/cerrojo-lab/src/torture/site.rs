@@ -334,7 +334,6 @@ fn bounds_of(url: &str) -> Bounds {
             silent_waiter_ms: 25_000,
             validity_percent: 66,
             sends_copies: true,
-            has_races: true,
             ..usual
         }
     }

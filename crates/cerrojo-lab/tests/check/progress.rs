@@ -342,16 +342,26 @@ fn a_refusal_needs_a_holder_that_excludes_or_a_waiter_behind_one() {
 }
 
 #[test]
-fn a_far_waiter_may_leave_its_place_behind_only_where_clients_race() {
-    let broken = |has_races, by_ms| {
-        let waited = refused(held_for(60_000), "c", [100, 2_000]);
-        let free = waited.ok("a", Op::Release, [2_100, 2_101]);
-        let story = try_at(free, 3_000).delay("c", [0, 2_500], Some(by_ms));
-        story.bounded(|bounds| bounds.has_races = has_races).broken()
+fn only_a_far_waiter_that_may_have_lost_a_race_leaves_its_place_behind() {
+    // `c` is refused at 5 s, and `b` finds the lock free.
+    let story = |asked_ms, renewed_ms, tried_ms| {
+        let renewed = held_for(60_000).ok("a", Op::Renew, [renewed_ms, renewed_ms + 1]);
+        let waited = refused(renewed, "c", [asked_ms, 5_000]).asked(|ask| ask.ttl_ms = Some(1_000));
+        try_at(waited.ok("a", Op::Release, [5_100, 5_101]), tried_ms)
+            .bounded(|bounds| bounds.has_races = true)
     };
-    assert_eq!(broken(true, 300), []);
-    for (has_races, by_ms) in [(false, 300), (true, 10)] {
-        assert_eq!(broken(has_races, by_ms), [ProgressRule::NeedlessRefusal]);
+    let far = |story: Story| story.delay("c", [0, 5_500], Some(300));
+    let raced = story(1_000, 4_700, 6_000);
+    assert_eq!(far(raced.clone()).broken(), []);
+    for (why, story) in [
+        ("no races", far(raced.clone()).bounded(|bounds| bounds.has_races = false)),
+        ("near", raced.clone().delay("c", [0, 5_500], Some(10))),
+        ("an earlier fault", raced.fault("c", [100, 900])),
+        ("a short wait", far(story(4_500, 4_700, 6_000))),
+        ("no rival", far(story(1_000, 2_000, 6_000))),
+        ("the place has ended", far(story(1_000, 4_700, 12_000))),
+    ] {
+        assert_eq!(story.broken(), [NeedlessRefusal], "{why}");
     }
 }
 

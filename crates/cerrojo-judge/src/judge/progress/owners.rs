@@ -167,10 +167,11 @@ impl<'a, 'b> Owners<'a, 'b> {
             self.all.get(*place).is_some_and(|it| it.is_heard && it.answered_ns < during.0)
         };
         match (call.ask.op, call.outcome()) {
-            // Under a fault, the waiter may have failed to leave the queue.
+            // Under a fault, or after a lost race, the waiter may have failed to leave the queue.
             (Op::Acquire, Outcome::Refused)
                 if self.troubles.may_lose_a_request(&call.ask.client, during)
-                    || self.troubles.last_copy(call, during).is_some() =>
+                    || self.troubles.last_copy(call, during).is_some()
+                    || self.may_be_outrun(call, during) =>
             {
                 let place = self.acquire(call, (during.1, during.1));
                 self.refused.push((call, Some(place)));
@@ -262,6 +263,17 @@ impl<'a, 'b> Owners<'a, 'b> {
             && call.success().is_some()
             && is_restored.is_none()
             && self.end_by_itself(hold) < call.ask.at_ns
+    }
+
+    /// Whether another owner may have changed the lock's record while this far waiter tried to leave it.
+    fn may_be_outrun(&self, call: &Call, during: Interval) -> bool {
+        let leaving_ns = during.1.saturating_sub(nanos(self.troubles.bounds.call_limit_ms));
+        let races = |other: &&Call| {
+            let (asked_ns, answered_ns) = self.lock.deaths.window(other);
+            other.owner() != call.owner() && asked_ns <= during.1 && answered_ns >= leaving_ns
+        };
+        self.troubles.is_slow_in_races(&call.ask.client, during)
+            && self.lock.calls.iter().any(races)
     }
 
     /// Whether this is the clean-up of a program that ends while its acquire is on the way, which may be granted later.

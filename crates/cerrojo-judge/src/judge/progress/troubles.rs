@@ -109,13 +109,20 @@ impl<'a> Troubles<'a> {
         self.meeting(client, during).filter_map(over).max()
     }
 
-    /// Whether a request that `client` sent within this call may have failed. A delay does that only if the call was long. It must
-    /// come near the call's limit, unless each lost race costs it further round trips.
+    /// Whether a request that `client` sent within this call may have failed. A delay does that only if the call was long.
     pub(super) fn may_lose_a_request(&self, client: &str, during: Interval) -> bool {
         let is_long = during.1 - during.0 >= nanos(self.bounds.call_limit_ms) / 2;
-        let is_slow = self.over(client, during).is_some()
-            || self.bounds.has_races && self.may_fail(client, during);
-        self.breaks(client, during) || is_long && is_slow
+        self.breaks(client, during) || is_long && self.over(client, during).is_some()
+    }
+
+    /// Whether `client` is so far away that lost races can have used up half of the limit of this call.
+    pub(super) fn is_slow_in_races(&self, client: &str, during: Interval) -> bool {
+        let half_ns = nanos(self.bounds.call_limit_ms) / 2;
+        let is_far = |((start_ns, end_ns), effect): (Interval, Effect)| {
+            let length_ns = end_ns.min(during.1) - start_ns.max(during.0);
+            matches!(effect, Effect::Delays(by_ns) if length_ns.min(by_ns.saturating_mul(TRIPS_MAX)) >= half_ns)
+        };
+        self.bounds.has_races && self.meeting(client, during).any(is_far)
     }
 
     /// By when the last request of this call has arrived, if one may have outlived the call. The first copy is sent after a
