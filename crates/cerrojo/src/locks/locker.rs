@@ -296,6 +296,8 @@ impl<B: Backend> Locker<B> {
     /// have [detached](Guard::detach) the lease, since a release by either ends it for both. To lengthen a lease only once,
     /// [renew](Locker::renew) it.
     ///
+    /// Do not resume a lease whose [release](Guard::release) has an unknown outcome: its guard retries that release.
+    ///
     /// # Errors
     ///
     /// [`ErrorKind::Lost`] when this owner does not hold `name`; else as [`Locker::acquire`]. A failure does not release the
@@ -315,6 +317,8 @@ impl<B: Backend> Locker<B> {
 
     /// Renews a lease by its [owner id](Guard::owner), wherever it was acquired. It ends `ttl` from now, or later if an earlier
     /// renewal said so. Background renewal continues.
+    ///
+    /// Do not renew a lease whose [release](Guard::release) has an unknown outcome: its guard retries that release.
     ///
     /// # Errors
     ///
