@@ -6,6 +6,7 @@ use std::{
     env, fs,
     path::Path,
     process::{Command, ExitCode, Output},
+    sync::RwLock,
     time::Duration,
 };
 
@@ -15,6 +16,8 @@ use libtest_mimic::{Arguments, Trial};
 
 const NOT_DECIDED: i32 = 3;
 const PATIENCE: Duration = Duration::from_secs(120);
+
+static MACHINE: RwLock<()> = RwLock::new(());
 
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
@@ -75,7 +78,10 @@ fn test(name: &str, kind: Kind, test: impl FnOnce() + Send + 'static) -> Trial {
     let programs = kind.programs().iter().map(|(program, _)| *program).chain(["cc"]);
     let of_cluster = KubeCluster::PROGRAMS.iter().copied().filter(|_| kind == Kind::Kubernetes);
     let is_ignored = programs.chain(of_cluster).map(need).any(|need| need.is_ignored());
-    let run = || {
+    let run = move || {
+        // Beside another torture, an API server that restarts is not ready within a minute.
+        let _alone = (kind == Kind::Kubernetes).then(|| MACHINE.write());
+        let _beside = (kind != Kind::Kubernetes).then(|| MACHINE.read());
         test();
         Ok(())
     };
