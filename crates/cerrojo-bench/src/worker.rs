@@ -71,7 +71,8 @@ async fn wait_many(many: &Many) -> Result<()> {
         waiting.spawn(async move { locks.acquire(format!("bench/waited/{number}")).await });
     }
     let grown = settled_bytes().await? - before;
-    if waiting.try_join_next().is_some() {
+    if let Some(ended) = waiting.try_join_next() {
+        let _guard = ended??;
         return Err("a waiter got a lock that should be held".into());
     }
     print_line(&(grown / f64::from(many.count)).to_string())?;
