@@ -353,12 +353,16 @@ fn only_a_far_waiter_that_may_have_lost_a_race_leaves_its_place_behind() {
     let far = |story: Story| story.delay("c", [0, 5_500], Some(300));
     let raced = story(1_000, 4_700, 6_000);
     assert_eq!(far(raced.clone()).broken(), []);
+    let stalled = raced.clone().delay("c", [3_700, 4_300], None).delay("c", [4_350, 4_950], None);
+    assert_eq!(stalled.broken(), []);
     for (why, story) in [
         ("no races", far(raced.clone()).bounded(|bounds| bounds.has_races = false)),
         ("near", raced.clone().delay("c", [0, 5_500], Some(10))),
+        ("near again", raced.clone().delay("c", [0, 2_100], Some(300))),
         ("an earlier fault", raced.fault("c", [100, 900])),
         ("a short wait", far(story(4_500, 4_700, 6_000))),
         ("no rival", far(story(1_000, 2_000, 6_000))),
+        ("an earlier rival", far(story(3_900, 3_100, 6_000))),
         ("the place has ended", far(story(1_000, 4_700, 12_000))),
     ] {
         assert_eq!(story.broken(), [NeedlessRefusal], "{why}");

@@ -267,12 +267,13 @@ impl<'a, 'b> Owners<'a, 'b> {
 
     /// Whether another owner may have changed the lock's record while this far waiter tried to leave it.
     fn may_be_outrun(&self, call: &Call, during: Interval) -> bool {
-        let leaving_ns = during.1.saturating_sub(nanos(self.troubles.bounds.call_limit_ms));
+        let limit_ns = nanos(self.troubles.bounds.call_limit_ms);
+        let leaving = (during.1.saturating_sub(limit_ns).max(during.0), during.1);
         let races = |other: &&Call| {
             let (asked_ns, answered_ns) = self.lock.deaths.window(other);
-            other.owner() != call.owner() && asked_ns <= during.1 && answered_ns >= leaving_ns
+            other.owner() != call.owner() && asked_ns <= leaving.1 && answered_ns >= leaving.0
         };
-        self.troubles.is_slow_in_races(&call.ask.client, during)
+        self.troubles.is_slow_in_races(&call.ask.client, leaving)
             && self.lock.calls.iter().any(races)
     }
 

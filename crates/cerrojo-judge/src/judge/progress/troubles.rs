@@ -115,14 +115,17 @@ impl<'a> Troubles<'a> {
         self.breaks(client, during) || is_long && self.over(client, during).is_some()
     }
 
-    /// Whether `client` is so far away that lost races can have used up half of the limit of this call.
+    /// Whether delays can have made lost races cost `client` half of a call's limit in this time.
     pub(super) fn is_slow_in_races(&self, client: &str, during: Interval) -> bool {
-        let half_ns = nanos(self.bounds.call_limit_ms) / 2;
-        let is_far = |((start_ns, end_ns), effect): (Interval, Effect)| {
-            let length_ns = end_ns.min(during.1) - start_ns.max(during.0);
-            matches!(effect, Effect::Delays(by_ns) if length_ns.min(by_ns.saturating_mul(TRIPS_MAX)) >= half_ns)
+        let cost = |((start_ns, end_ns), effect): (Interval, Effect)| match effect {
+            Effect::Delays(by_ns) => {
+                let length_ns = end_ns.min(during.1) - start_ns.max(during.0);
+                length_ns.min(by_ns.saturating_mul(TRIPS_MAX))
+            }
+            Effect::Breaks => 0,
         };
-        self.bounds.has_races && self.meeting(client, during).any(is_far)
+        let cost_ns = self.meeting(client, during).map(cost).fold(0, Nanos::saturating_add);
+        self.bounds.has_races && cost_ns >= nanos(self.bounds.call_limit_ms) / 2
     }
 
     /// By when the last request of this call has arrived, if one may have outlived the call. The first copy is sent after a
