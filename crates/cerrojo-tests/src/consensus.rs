@@ -66,6 +66,7 @@ pub fn tests<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         loss::a_holder_frozen_for_a_moment_holds_on,
         loss::locks_may_have_a_session_each,
         network::a_lost_request_never_comes_back,
+        renewals::a_short_resume_of_a_long_lease_counts_from_its_own_request,
         renewals::a_lease_that_is_found_stays_in_a_session_of_its_own,
         renewals::a_lost_guard_keeps_a_promise_that_its_own_renewal_has_hidden,
         renewals::a_lost_guard_releases_a_lock_that_nobody_else_has_renewed,

@@ -72,6 +72,21 @@ pub async fn a_release_finds_a_lock_that_has_outlived_its_first_session<S: Store
     site.until_queued(0).await
 }
 
+/// The lock moves into a long session, whose last heartbeat can be older than the whole short TTL.
+pub async fn a_short_resume_of_a_long_lease_counts_from_its_own_request<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (store, others) = (S::connect(&site.url("")).await?, site.locks().await?);
+    let kept = others.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
+    let _in_the_long_session =
+        store.acquire(&Request::new("other".parse()?, ttl(ENDLESS_MS))).await?;
+    let asked = Instant::now();
+    let mut lease = store.resume(kept.name(), kept.owner(), ttl(SHORTER_MS)).await?;
+    assert!(lease.ttl() < ttl(ENDLESS_MS));
+    assert!(lease.counted_from() >= asked, "{:?} too early", asked.since(lease.counted_from()));
+    Ok(lease.release().await?)
+}
+
 pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S: Store>(
     site: Site<S>,
 ) -> Outcome {

@@ -84,10 +84,13 @@ impl<S: SessionStore> fmt::Debug for SessionLease<S> {
 }
 
 impl<S: SessionStore> SessionLease<S> {
-    /// Sets the lease's own length. The session's TTL may be longer, and stays promised until it ends.
-    pub(super) fn keep_for(&mut self, length: Length) {
+    /// Sets the lease's own length. The session's TTL may be longer, and stays promised until it ends. `sent` is an instant before
+    /// the entry was moved. The heartbeat of a long session can be older than the whole length, so its surplus counts, as in a renewal.
+    pub(super) fn keep_for(&mut self, length: Length, sent: Instant) {
         self.length = length;
         if let Some(attached) = &mut self.attached {
+            let heartbeat = self.counted_from;
+            self.counted_from = sent.clamp(heartbeat, heartbeat + attached.surplus(length));
             attached.promised = self.counted_from + attached.live.session.ttl().get();
         }
     }

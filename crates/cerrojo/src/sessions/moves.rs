@@ -143,10 +143,11 @@ impl<S: SessionStore> Client<S> {
                 Later::Other => Arc::clone(&own),
                 Later::Current | Later::Unknown => self.session_of(held.ttl).await?,
             };
+            let sent = Instant::now();
             let taken = self.take_into(&live, (name, owner), held.entry).await?;
             if let Some(mut lease) = taken {
                 end_move(MoveEnd::Done);
-                lease.keep_for(Length::of(&*own.session));
+                lease.keep_for(Length::of(&*own.session), sent);
                 return Ok(lease);
             }
             ended += u32::from(live.has_ended());
