@@ -140,7 +140,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<SessionLease<S>> {
-        self.client.resume(name, owner, ttl).await
+        self.client.resume(name, owner, ttl, None).await
     }
 
     async fn renew(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<SessionLease<S>> {

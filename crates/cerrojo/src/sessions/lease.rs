@@ -97,7 +97,7 @@ impl<S: SessionStore> SessionLease<S> {
 
     /// Moves the entry to a session with the lease's own TTL, unless the entry has changed.
     async fn move_to_own_ttl(&mut self) -> Result<()> {
-        let own = self.client.session(self.length.ttl).await?;
+        let own = self.client.session_of(self.length.ttl).await?;
         let Some(attached) = &mut self.attached else { return Ok(()) };
         let guard = own.move_guard(OwnerKey::new(&self.name, self.owner)).await;
         let taken = match own.heartbeat_within(Duration::ZERO).await {
@@ -117,7 +117,8 @@ impl<S: SessionStore> SessionLease<S> {
 
     /// Finds the entry after another process has renewed or resumed it, which may have moved it.
     async fn follow(&mut self) -> Result<()> {
-        let mut found = self.client.resume(&self.name, self.owner, self.length.ttl).await?;
+        let (name, length) = (&self.name, self.length);
+        let mut found = self.client.resume(name, self.owner, length.ttl, Some(length)).await?;
         (self.attached, self.counted_from) = (found.attached.take(), found.counted_from);
         (self.share, self.is_alone) = (found.share, false);
         Ok(())

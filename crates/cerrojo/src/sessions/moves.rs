@@ -109,22 +109,27 @@ async fn move_to<S: Session>(
 
 /// Moves the entry here and returns the start of the session's TTL. `None`: the entry has changed.
 async fn take<S: Session>(live: &LiveSession<S>, entry: &mut S::Entry) -> Result<Option<Instant>> {
-    // A new heartbeat comes first: the session must not end sooner than the one that the entry leaves.
+    // A heartbeat comes first: the session must not end sooner than the one that the entry leaves.
     let heartbeat = live.heartbeat_within(Duration::ZERO).await?;
     Ok(live.session.take(entry).await?.then_some(heartbeat))
 }
 
 impl<S: SessionStore> Client<S> {
-    /// Moves the owner's lock to a session of this process. `ttl` applies once earlier promises have ended.
+    /// Moves the owner's lock to a session of this process. `ttl` applies once earlier promises have ended. A lease that goes on
+    /// has a `kept` length. A new one takes that of the session for `ttl`, which a full pool can make shorter or longer.
     pub(super) async fn resume(
         self: &Arc<Self>,
         name: &LockName,
         owner: OwnerId,
         ttl: Ttl,
+        kept: Option<Length>,
     ) -> Result<SessionLease<S>> {
         let mut ended = 0;
         for _ in 0..MOVES_MAX {
-            let own = self.session(ttl).await?;
+            let own = match kept {
+                Some(_) => self.session_of(ttl).await?,
+                None => self.session(ttl).await?,
+            };
             let guard = match self.store.reads_without_moving() {
                 true => None,
                 false => Some(own.move_guard(OwnerKey::new(name, owner)).await),
@@ -147,7 +152,7 @@ impl<S: SessionStore> Client<S> {
             let taken = self.take_into(&live, (name, owner), held.entry).await?;
             if let Some(mut lease) = taken {
                 end_move(MoveEnd::Done);
-                lease.keep_for(Length::of(&*own.session), sent);
+                lease.keep_for(kept.unwrap_or_else(|| Length::of(&*own.session)), sent);
                 return Ok(lease);
             }
             ended += u32::from(live.has_ended());
@@ -169,7 +174,7 @@ impl<S: SessionStore> Client<S> {
     }
 
     /// A session with this TTL or a longer one.
-    async fn session_of(&self, ttl: Ttl) -> Result<Arc<LiveSession<S::Session>>> {
+    pub(super) async fn session_of(&self, ttl: Ttl) -> Result<Arc<LiveSession<S::Session>>> {
         let live = self.session(ttl).await?;
         match live.session.ttl() >= ttl {
             true => Ok(live),

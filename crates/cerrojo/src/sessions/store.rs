@@ -220,7 +220,8 @@ pub trait Session: Debug + Send + Sync + 'static {
         self.ttl().get()
     }
 
-    /// Sends a heartbeat. Returns an instant that is not later than the store's restart of the TTL.
+    /// Sends a heartbeat. Returns an instant that is not later than the store's restart of the TTL. A store whose
+    /// [moves](Session::take) restart the TTL too may return a heartbeat of the last twentieth of the TTL instead.
     ///
     /// # Errors
     ///

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     ErrorKind, OwnerId, Result, Ttl,
     clock::{self, Instant},
+    sessions::SESSIONS_MAX,
     spi::{Backend, Lease, Request},
 };
 
@@ -127,6 +128,62 @@ async fn a_lock_moves_back_when_the_longer_promise_is_nearly_over() {
     assert_eq!(script.session_ttl_of("a"), Some(secs(60)));
     keep(&mut kept, Duration::from_secs(30)).await;
     assert_eq!(script.session_ttl_of("a"), Some(secs(6)));
+}
+
+/// Holds `count` locks, each with another TTL from `from` seconds on.
+async fn with_other_ttls(locks: &Sessions<Script>, from: u64, count: usize) -> Vec<Leased> {
+    let mut held = Vec::new();
+    for ttl in (from..).take(count) {
+        held.push(granted(locks, &format!("job/{ttl}"), secs(ttl)).await);
+    }
+    held
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_moves_back_to_no_shorter_session_though_the_pool_is_full() {
+    let script = Script::default();
+    let (locks, others) = (shared(&script), shared(&script));
+    let mut kept = granted(&locks, "a", secs(600)).await;
+    let _short = with_other_ttls(&locks, 500, SESSIONS_MAX - 1).await;
+    others.renew(&name("a"), kept.owner(), secs(610)).await.unwrap();
+    kept.renew().await.unwrap();
+    let _in_the_place_of_its_session = granted(&locks, "last", secs(400)).await;
+    pass(Duration::from_secs(20)).await;
+    kept.renew().await.unwrap();
+    assert_eq!(script.session_ttl_of("a"), Some(secs(600)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_lease_that_follows_into_a_long_session_counts_from_its_own_request() {
+    let script = Script::default();
+    script.reuse_heartbeats();
+    let (locks, others) = (shared(&script), shared(&script));
+    let (mut kept, mut held) = (granted(&locks, "a", secs(2)).await, Vec::new());
+    // The second time, the full pool has no session for its own TTL.
+    for other_ttls in [0, SESSIONS_MAX - 1] {
+        others.renew(&name("a"), kept.owner(), secs(90)).await.unwrap();
+        kept.renew().await.unwrap();
+        held.push(with_other_ttls(&locks, 3_600, other_ttls).await);
+        pass(Duration::from_secs(1)).await;
+        others.renew(&name("a"), kept.owner(), secs(90)).await.unwrap();
+        let asked = Instant::now();
+        kept.renew().await.unwrap();
+        assert!(kept.counted_from() >= asked, "beside {other_ttls} other TTLs");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resumed_lease_is_valid_no_longer_than_its_session() {
+    let script = Script::default();
+    script.reuse_heartbeats();
+    let locks = shared(&script);
+    let owner = granted(&locks, "a", secs(90)).await.owner();
+    let mut first = locks.resume(&name("a"), owner, secs(90)).await.unwrap();
+    let session_ends = first.counted_from() + first.certain_for();
+    pass(Duration::from_secs(4)).await;
+    let resumed = locks.resume(&name("a"), owner, secs(89)).await.unwrap();
+    assert_eq!(resumed.counted_from() + resumed.certain_for(), session_ends);
+    first.release().await.unwrap();
 }
 
 /// The session has had no heartbeat since the lock moved.

@@ -37,6 +37,8 @@ struct State {
     last: u64,
     opened: usize,
     beats: usize,
+    /// The last heartbeat of each session, if heartbeats are reused.
+    last_beats: Option<BTreeMap<u64, Instant>>,
     /// How many moves were sent.
     takes: usize,
     /// How long the answers to an opening and to a heartbeat take.
@@ -131,6 +133,11 @@ impl Script {
 
     pub(super) fn answer_late(&self, opening: Duration, heartbeat: Duration) {
         self.state().answers_after = (opening, heartbeat);
+    }
+
+    /// A heartbeat serves for a twentieth of the TTL, as on ZooKeeper.
+    pub(super) fn reuse_heartbeats(&self) {
+        self.state().last_beats = Some(BTreeMap::new());
     }
 
     /// No lock is found by its owner id any more.
@@ -380,6 +387,12 @@ impl Session for ScriptedSession {
 
     async fn beat(&self) -> Result<Instant> {
         let sent = Instant::now();
+        if let Some(beats) = &mut self.script.state().last_beats {
+            match beats.get(&self.id) {
+                Some(last) if sent.since(*last) < self.ttl.get() / 20 => return Ok(*last),
+                _ => beats.insert(self.id, sent),
+            };
+        }
         self.ask().await?;
         self.script.state().beats += 1;
         let (_, late) = self.script.state().answers_after;
