@@ -370,6 +370,15 @@ fn assert_round_trips(expected: u32, server: u16, operation: impl Fn(&Proxy, [Tc
     assert_eq!(pin!(fewest).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(expected));
 }
 
+#[test]
+fn a_count_that_is_too_low_is_repeated_like_one_that_is_too_high() {
+    for (counts, result) in [(&[5, 7, 6][..], 6), (&[7, 5], 5), (&[8, 7], 7)] {
+        let mut counts = counts.iter().cycle();
+        let fewest = fewest_round_trips(6, || std::future::ready(*counts.next().unwrap()));
+        assert_eq!(pin!(fewest).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(result));
+    }
+}
+
 fn ask(stream: &mut TcpStream) {
     stream.write_all(b"one").unwrap();
     assert_eq!(hear(stream, 3), "one");

@@ -22,7 +22,7 @@ impl Proxy {
     /// with the message that it causes to another client. TCP's handshake is one, though the client's `connect` returns at once: its first
     /// bytes wait instead. Each round trip takes at least 20 ms meanwhile, so keep the client's own timers longer than the whole count.
     ///
-    /// On a busy machine a count can be too high, so a test asserts the least of several:
+    /// On a busy machine a count can be wrong, so a test makes several:
     ///
     /// ```no_run
     /// # use cerrojo_testbed::{Proxy, fewest_round_trips};
@@ -63,19 +63,20 @@ impl Drop for RoundTrips<'_> {
     }
 }
 
-/// Repeats `attempt`, which counts round trips, until its count is `expected` or less, and returns the least count.
+/// Repeats `attempt`, which counts round trips, until its count is `expected`, and returns that. After 30 other counts it returns the least.
 ///
-/// A process that stalls, or a heartbeat that comes in between, can only raise a count. So the least of several is the true one,
-/// also on an overloaded machine. It gives up after 30 attempts. See [`Proxy::count_round_trips`] for an example.
+/// A client that stalls, or a heartbeat that comes in between, raises a count. If the proxy or the server stalls until Linux sends
+/// a delayed ACK, a request that Nagle's algorithm kept back joins the round trip before it, and the count is too low.
+/// See [`Proxy::count_round_trips`] for an example.
 pub async fn fewest_round_trips<F: Future<Output = u32>>(
     expected: u32,
     mut attempt: impl FnMut() -> F,
 ) -> u32 {
     let mut fewest = u32::MAX;
     for _ in 0..ATTEMPTS_MAX {
-        fewest = fewest.min(attempt().await);
-        if fewest <= expected {
-            break;
+        match attempt().await {
+            count if count == expected => return count,
+            count => fewest = fewest.min(count),
         }
     }
     fewest
