@@ -110,12 +110,14 @@ fn a_store_that_forgets_runs() {
     let mut lab =
         Process::spawn(torture(&format!("redis://{}", server.address()), "0").arg("--once"))
             .unwrap();
+    // The lab tries the store before its first line.
+    lab.line(PATIENCE).unwrap();
     while lab.wait(Duration::from_millis(50)).is_err() {
         server.command(&["FLUSHALL"]).unwrap();
     }
     let text = lab.rest(PATIENCE).unwrap().join("\n");
     let kept = text.lines().find_map(|line| line.strip_prefix("The starts and the logs are in "));
-    fs::remove_dir_all(kept.unwrap()).unwrap();
+    fs::remove_dir_all(kept.expect(&text)).unwrap();
     assert_eq!(lab.wait(PATIENCE).unwrap().code(), Some(1), "{text}");
     assert!(text.contains("started more often than allowed"), "{text}");
 }
