@@ -132,13 +132,18 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
     Ok(())
 }
 
-/// The entries of the first two waiters are on short leases, and cannot move to longer ones.
+/// The entries of the first two waiters are on short leases, and cannot move to longer ones. Only a move that happens to be
+/// in a batch gets through, since etcd does not count the writes of nested transactions.
 async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site: Site) -> Outcome {
     let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
-    let wait = |locks: Locks, ttl_ms| {
-        tokio::spawn(async move { locks.acquire(NAME).ttl(ttl(ttl_ms)).wait(LONG * 2).await })
+    let take_turn = |locks: Locks| {
+        tokio::spawn(async move {
+            let guard = locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(LONG * 2).await?;
+            assert_eq!(guard.ttl(), ttl(ENDLESS_MS));
+            guard.release().await
+        })
     };
-    let first = wait(site.locks().await?, ENDLESS_MS);
+    let first = take_turn(site.locks().await?);
     site.until_queued(2).await?;
     // This client has both sessions in use. So it knows that its move has failed, and its short session lives on.
     let proxy = Proxy::start(site.ports()[0])?;
@@ -146,9 +151,11 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
     let used = Locks::new(store.clone());
     let _long = used.acquire("long").ttl(ttl(ENDLESS_MS)).await?;
     let _short = used.acquire("short").ttl(ttl(6_000)).await?;
-    let second = wait(used, ENDLESS_MS);
+    let second = take_turn(used);
     site.until_queued(3).await?;
-    let third = wait(site.locks().await?, 6_000);
+    let other = site.locks().await?;
+    let third =
+        tokio::spawn(async move { other.acquire(NAME).ttl(ttl(6_000)).wait(LONG * 2).await });
     site.until_queued(4).await?;
     fill(&site).await?;
     // Only a write can void a request whose outcome is unknown.
@@ -159,8 +166,11 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
     held.release().await?;
     let next = soon("the next", third).await???;
     for waiter in [first, second] {
-        assert!(!waiter.is_finished());
         waiter.abort();
+        match waiter.await {
+            Ok(turn) => turn?,
+            Err(ended) => assert!(ended.is_cancelled(), "{ended}"),
+        }
     }
     goes_on(&next).await?;
     next.release().await?;
