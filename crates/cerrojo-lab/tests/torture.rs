@@ -117,7 +117,7 @@ fn a_store_that_forgets_runs() {
     }
     let text = lab.rest(PATIENCE).unwrap().join("\n");
     let kept = text.lines().find_map(|line| line.strip_prefix("The starts and the logs are in "));
-    fs::remove_dir_all(kept.expect(&text)).unwrap();
+    fs::remove_dir_all(kept.ok_or(&text).unwrap()).unwrap();
     assert_eq!(lab.wait(PATIENCE).unwrap().code(), Some(1), "{text}");
     assert!(text.contains("started more often than allowed"), "{text}");
 }
