@@ -371,8 +371,8 @@ fn assert_round_trips(expected: u32, server: u16, operation: impl Fn(&Proxy, [Tc
 }
 
 #[test]
-fn a_count_that_is_too_low_is_repeated_like_one_that_is_too_high() {
-    for (counts, result) in [(&[5, 7, 6][..], 6), (&[7, 5], 5), (&[8, 7], 7)] {
+fn a_count_that_is_too_low_is_repeated_twice_at_most() {
+    for (counts, result) in [(&[5, 7, 5, 6][..], 6), (&[5, 5, 5, 6], 5), (&[8, 7], 7)] {
         let mut counts = counts.iter().cycle();
         let fewest = fewest_round_trips(6, || std::future::ready(*counts.next().unwrap()));
         assert_eq!(pin!(fewest).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(result));

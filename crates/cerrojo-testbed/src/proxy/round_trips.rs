@@ -6,6 +6,8 @@ use super::{Proxy, pump::Pump};
 
 /// How often [`fewest_round_trips`] tries at most.
 const ATTEMPTS_MAX: usize = 30;
+/// How many counts may be too low by accident.
+const TOO_LOW_MAX: usize = 2;
 
 /// A count of round trips that is under way. [`Proxy::count_round_trips`] starts it.
 #[derive(Debug)]
@@ -63,7 +65,8 @@ impl Drop for RoundTrips<'_> {
     }
 }
 
-/// Repeats `attempt`, which counts round trips, until its count is `expected`, and returns that. After 30 other counts it returns the least.
+/// Repeats `attempt`, which counts round trips, until its count is `expected`, and returns that. After three lower counts, or 30
+/// attempts, it returns the least.
 ///
 /// A client that stalls, or a heartbeat that comes in between, raises a count. If the proxy or the server stalls until Linux sends
 /// a delayed ACK, a request that Nagle's algorithm kept back joins the round trip before it, and the count is too low.
@@ -72,11 +75,15 @@ pub async fn fewest_round_trips<F: Future<Output = u32>>(
     expected: u32,
     mut attempt: impl FnMut() -> F,
 ) -> u32 {
-    let mut fewest = u32::MAX;
+    let (mut fewest, mut too_low) = (u32::MAX, 0);
     for _ in 0..ATTEMPTS_MAX {
-        match attempt().await {
-            count if count == expected => return count,
-            count => fewest = fewest.min(count),
+        let count = attempt().await;
+        if count == expected {
+            return count;
+        }
+        (fewest, too_low) = (fewest.min(count), too_low + usize::from(count < expected));
+        if too_low > TOO_LOW_MAX {
+            break;
         }
     }
     fewest

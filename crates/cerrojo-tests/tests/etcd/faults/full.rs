@@ -1,6 +1,12 @@
 //! A cluster whose space is used up.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use cerrojo::{
     Break, ErrorKind,
@@ -132,14 +138,30 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
     Ok(())
 }
 
-/// The entries of the first two waiters are on short leases, and cannot move to longer ones. Only a move that happens to be
-/// in a batch gets through, since etcd does not count the writes of nested transactions.
-async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site: Site) -> Outcome {
+/// A move that happens to be in a batch gets through, since etcd does not count the writes of nested transactions. So several
+/// servers are tried.
+async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(
+    mut site: Site,
+) -> Outcome {
+    for _ in 0..SERVERS_MAX {
+        if turns_of_long_waiters(&site).await? == 0 {
+            return Ok(());
+        }
+        site = Site::on(Arc::new(Servers::One(with_little_room()?)));
+    }
+    Err("on every server, a waiter has moved without room".into())
+}
+
+/// The entries of the first two waiters are on short leases, and cannot move to longer ones. Returns how many got the lock anyway.
+async fn turns_of_long_waiters(site: &Site) -> Outcome<usize> {
+    let turns = Arc::new(AtomicUsize::new(0));
     let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
     let take_turn = |locks: Locks| {
+        let turns = Arc::clone(&turns);
         tokio::spawn(async move {
             let guard = locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(LONG * 2).await?;
             assert_eq!(guard.ttl(), ttl(ENDLESS_MS));
+            turns.fetch_add(1, Ordering::AcqRel);
             guard.release().await
         })
     };
@@ -157,7 +179,7 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
     let third =
         tokio::spawn(async move { other.acquire(NAME).ttl(ttl(6_000)).wait(LONG * 2).await });
     site.until_queued(4).await?;
-    fill(&site).await?;
+    fill(site).await?;
     // Only a write can void a request whose outcome is unknown.
     proxy.hold(Direction::ToClient)?;
     let lost = Request::new("lost".parse()?, ttl(6_000));
@@ -174,7 +196,8 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
     }
     goes_on(&next).await?;
     next.release().await?;
-    site.until_queued(0).await
+    site.until_queued(0).await?;
+    Ok(turns.load(Ordering::Acquire))
 }
 
 /// The keeper asks again in the same way after a call has failed.
