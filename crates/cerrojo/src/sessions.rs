@@ -9,7 +9,7 @@
 //! A backend implements [`SessionStore`] and [`Session`]. [`Sessions`] makes a [`Backend`](crate::spi::Backend) of
 //! them:
 //!
-//! * There is one session for each TTL that the store grants, at most [`SESSIONS_MAX`], or
+//! * There is one session for each TTL that the store grants, [up to a limit](SESSIONS_MAX), or
 //!   [one for each lock](Sharing::PerLock).
 //! * One heartbeat serves all entries of a session.
 //! * If nobody else waits, the next task of a locker gets its entry in the step that [removes the holder's](Session::swap).

@@ -64,7 +64,7 @@ async fn of_an_acquire(proxy: &Proxy, locks: &Locker<impl Fenced>, length: Ttl) 
     round_trips
 }
 
-/// The least count of an acquire whose session needs a new heartbeat, as it does after a twentieth of the TTL.
+/// The count of an acquire whose session needs a new heartbeat, as it does after a twentieth of the TTL.
 pub async fn after_a_pause<S: Store>(site: &Site<S>, length: Ttl, expected: u32) -> Outcome<u32> {
     let (proxy, url) = counted(site, "")?;
     let locks = S::open(&url).await?;
@@ -122,7 +122,7 @@ pub async fn a_cold_start_takes_few_round_trips<S: Store>(site: Site<S>) -> Outc
     Ok(())
 }
 
-/// The least count from a release to the grant of a waiter with these options. The wait outlasts a session with the lock's TTL.
+/// The count from a release to the grant of a waiter with these options. The wait outlasts a session with the lock's TTL.
 pub async fn of_a_hand_off<S: Store>(site: &Site<S>, options: &str, expected: u32) -> Outcome<u32> {
     let ((proxy, url), length) = (counted(site, options)?, ttl(TTLS_MS[1]));
     let (holder, other) = (S::open(&url).await?, S::open(&url).await?);

@@ -95,10 +95,14 @@ impl<S: SessionStore> SessionLease<S> {
         }
     }
 
-    /// Moves the entry to a session with the lease's own TTL, unless the entry has changed.
+    /// Moves the entry to a session with the lease's own TTL, or the next longer one, unless the entry has changed. Without such a
+    /// session it stays where it is, and the next renewal tries again.
     async fn move_to_own_ttl(&mut self) -> Result<()> {
-        let own = self.client.session_of(self.length.ttl).await?;
-        let Some(attached) = &mut self.attached else { return Ok(()) };
+        let own = self.client.session_of(self.length.ttl).await;
+        let (Ok(own), Some(attached)) = (own, &mut self.attached) else { return Ok(()) };
+        if own.session.ttl() >= attached.live.session.ttl() {
+            return Ok(());
+        }
         let guard = own.move_guard(OwnerKey::new(&self.name, self.owner)).await;
         let taken = match own.heartbeat_within(Duration::ZERO).await {
             Ok(_) => own.session.take(&mut attached.entry).await,

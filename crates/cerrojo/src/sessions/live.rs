@@ -226,14 +226,16 @@ impl<S: Session> LiveSession<S> {
         self.heartbeat_within(spare.max(self.session.ttl().get() / 20)).await
     }
 
-    /// The results of a write, and of a [recent heartbeat](Self::recent_heartbeat) that shares its round trip. Unless `is_needed` says
-    /// so of the first, the second is only the last heartbeat.
+    /// The results of a write, and of a heartbeat that shares its round trip. Unless `is_needed` says so of the first, the second is
+    /// only the last heartbeat.
+    ///
+    /// It is sent after a fortieth of the TTL, so that the last one is still [recent](Self::recent_heartbeat) when the write ends.
     pub(super) async fn with_heartbeat<T>(
         &self,
         write: impl Future<Output = Result<T>>,
         is_needed: fn(&T) -> bool,
     ) -> Result<(T, Result<Instant>)> {
-        let mut heartbeat = pin!(maybe_done(self.recent_heartbeat(Duration::ZERO)));
+        let mut heartbeat = pin!(maybe_done(self.heartbeat_within(self.session.ttl().get() / 40)));
         let beside = async {
             heartbeat.as_mut().await;
             future::pending().await

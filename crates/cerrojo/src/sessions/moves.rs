@@ -14,7 +14,6 @@ use super::{
     client::{Client, TRIES_MAX},
     lease::Length,
     live::{LiveSession, MoveEnd},
-    pool,
     store::EntryOf,
 };
 use crate::{
@@ -171,15 +170,6 @@ impl<S: SessionStore> Client<S> {
         let taken = live.unless_ended(take(live, &mut entry).await)?.flatten();
         guard.end(MoveEnd::Done);
         Ok(taken.map(|heartbeat| self.lease(live, (name, owner), entry, heartbeat)))
-    }
-
-    /// A session with this TTL or a longer one.
-    pub(super) async fn session_of(&self, ttl: Ttl) -> Result<Arc<LiveSession<S::Session>>> {
-        let live = self.session(ttl).await?;
-        match live.session.ttl() >= ttl {
-            true => Ok(live),
-            false => pool::open(&*self.store, ttl).await,
-        }
     }
 
     /// Moves the owner's lock to a session of its own that lasts for this TTL or more, unless it is in one. Its keeper follows it.

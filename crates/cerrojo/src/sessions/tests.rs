@@ -70,6 +70,47 @@ async fn locks_share_one_session_for_each_ttl_that_is_granted() {
     assert_eq!(script.open_sessions(), 2);
 }
 
+/// A grant needs a heartbeat of the last twentieth of the TTL. The last one may get too old while the entry is written.
+#[tokio::test(start_paused = true)]
+async fn an_acquire_takes_one_round_trip_whatever_the_age_of_the_last_heartbeat() {
+    let mut lengths = Vec::new();
+    for pause in (0..1_100).map(Duration::from_millis) {
+        let locks = shared(&Script::default());
+        let _other = granted(&locks, "other", secs(20)).await;
+        pass(pause).await;
+        let asked = Instant::now();
+        let _held = granted(&locks, "a", secs(20)).await;
+        lengths.push(Instant::now().since(asked));
+    }
+    lengths.dedup();
+    assert_eq!(lengths.len(), 1, "{lengths:?}");
+}
+
+/// A lease whose swap has sent a heartbeat that failed in this way, from when it counted before, and the swap's result.
+async fn swapped_without_a_heartbeat(script: &Script, kind: ErrorKind) -> (Leased, Instant, bool) {
+    let mut lease = granted(&shared(script), "a", secs(20)).await;
+    let before = lease.counted_from();
+    pass(Duration::from_secs(5)).await;
+    script.fail_heartbeats(kind);
+    let is_swapped = lease.swap(&Request::new(name("a"), secs(20))).await.unwrap();
+    (lease, before, is_swapped)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_swap_whose_heartbeat_is_lost_counts_from_the_heartbeat_before() {
+    let script = Script::default();
+    let (lease, before, is_swapped) =
+        swapped_without_a_heartbeat(&script, ErrorKind::Indeterminate).await;
+    assert_eq!((is_swapped, lease.counted_from(), script.entries("a")), (true, before, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_swap_whose_heartbeat_finds_the_session_ended_grants_nothing() {
+    let script = Script::default();
+    let (_, _, is_swapped) = swapped_without_a_heartbeat(&script, ErrorKind::Lost).await;
+    assert!(!is_swapped);
+}
+
 #[tokio::test(start_paused = true)]
 async fn all_wait_for_one_session_to_open_and_get_the_same_error() {
     let script = Script::default();
@@ -104,11 +145,11 @@ async fn with_as_many_sessions_as_there_may_be_the_next_longer_ttl_serves() {
     assert_eq!(script.open_sessions(), SESSIONS_MAX);
 }
 
-/// As many locks as there may be sessions, each with another long TTL.
-async fn fill_the_pool(locks: &Sessions<Script>) -> Vec<Leased> {
+/// Holds `count` locks, each with another TTL from `from` seconds on.
+async fn with_other_ttls(locks: &Sessions<Script>, from: u64, count: usize) -> Vec<Leased> {
     let mut held = Vec::new();
-    for number in 0..SESSIONS_MAX as u64 {
-        held.push(granted(locks, &format!("job/{number}"), secs(3_600 + number)).await);
+    for ttl in (from..).take(count) {
+        held.push(granted(locks, &format!("job/{ttl}"), secs(ttl)).await);
     }
     held
 }
@@ -117,7 +158,7 @@ async fn fill_the_pool(locks: &Sessions<Script>) -> Vec<Leased> {
 async fn an_unused_session_makes_room_for_another_ttl() {
     let script = Script::default();
     let locks = shared(&script);
-    let mut held = fill_the_pool(&locks).await;
+    let mut held = with_other_ttls(&locks, 3_600, SESSIONS_MAX).await;
     held.pop().unwrap().release().await.unwrap();
     let short = granted(&locks, "short", secs(5)).await;
     assert_eq!(short.ttl(), secs(5));
@@ -129,8 +170,8 @@ async fn an_unused_session_makes_room_for_another_ttl() {
 async fn a_waiter_of_a_lock_server_gets_a_short_session_beside_a_full_pool() {
     let script = Script::default();
     let locks = shared(&script);
-    let _held = fill_the_pool(&locks).await;
-    let request = Request::new(name("job/0"), secs(3_600)).with_wait(Wait::Forever).delegated();
+    let _held = with_other_ttls(&locks, 3_600, SESSIONS_MAX).await;
+    let request = Request::new(name("job/3600"), secs(3_600)).with_wait(Wait::Forever).delegated();
     let waiter = tokio::spawn(async move { locks.acquire(&request).await.map(drop) });
     pass(Duration::from_secs(1)).await;
     assert_eq!(script.open_sessions(), SESSIONS_MAX + 1);

@@ -83,8 +83,10 @@ impl EtcdStore {
         let seconds = ttl.get().as_millis().div_ceil(1_000);
         let wanted = LeaseGrantRequest { ttl: i64::try_from(seconds).unwrap_or(i64::MAX) };
         let granted = self.inner.link.ask(wanted).await?;
-        let ttl = u64::try_from(granted.ttl).ok().and_then(|seconds| Ttl::secs(seconds).ok());
-        let ttl = ttl.ok_or(CallError::Answer("the TTL of the lease is out of range".into()))?;
+        let given = u64::try_from(granted.ttl).ok().and_then(|seconds| Ttl::secs(seconds).ok());
+        let ttl = given
+            .filter(|given| *given >= ttl)
+            .ok_or(CallError::Answer("the TTL of the lease is out of range".into()))?;
         let kind = if end == SessionEnd::Ttl { DETACHED } else { &[] };
         Ok(EtcdSession::new(Arc::clone(&self.inner), granted.id, ttl, kind))
     }

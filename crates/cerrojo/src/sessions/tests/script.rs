@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
-    sessions::{FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore},
+    sessions::{FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore, Swap},
     spi::{Break, Inspect, Request},
 };
 
@@ -48,6 +48,8 @@ struct State {
     fails: bool,
     /// Only the sessions with this TTL fail.
     fails_in: Option<Ttl>,
+    /// Only heartbeats fail, with this kind of error. `Lost` ends the session.
+    beats_fail: Option<ErrorKind>,
     hangs: bool,
     is_silent: bool,
     loses_answer: bool,
@@ -107,6 +109,10 @@ impl Script {
 
     pub(super) fn fail_in_sessions_of(&self, ttl: Ttl) {
         self.state().fails_in = Some(ttl);
+    }
+
+    pub(super) fn fail_heartbeats(&self, kind: ErrorKind) {
+        self.state().beats_fail = Some(kind);
     }
 
     pub(super) fn hang(&self) {
@@ -234,6 +240,13 @@ impl Script {
         let state = self.state();
         let entries = state.entries.values().filter(|entry| entry.name.as_str() == name);
         entries.filter_map(|entry| state.sessions.get(&entry.session).copied()).collect()
+    }
+
+    /// Puts the lock into a session with this TTL. That stands for a detached lock with so much time left.
+    pub(super) fn move_to_session_of(&self, name: &str, ttl: Ttl) {
+        let mut state = self.state();
+        let session = *state.sessions.iter().find(|it| *it.1 == ttl).unwrap().0;
+        state.entries.values_mut().find(|it| it.name.as_str() == name).unwrap().session = session;
     }
 
     pub(super) fn end_sessions_of(&self, ttl: Ttl) {
@@ -394,6 +407,13 @@ impl Session for ScriptedSession {
             };
         }
         self.ask().await?;
+        let failure = self.script.state().beats_fail;
+        if let Some(kind) = failure {
+            if kind == ErrorKind::Lost {
+                self.script.end(self.id);
+            }
+            return Err(Error::new(kind, "told to fail heartbeats"));
+        }
         self.script.state().beats += 1;
         let (_, late) = self.script.state().answers_after;
         wait(late).await;
@@ -472,6 +492,20 @@ impl Session for ScriptedSession {
         drop(state);
         self.script.tell();
         Ok(removed)
+    }
+
+    async fn swap(&self, entry: &u64, next: &Request) -> Result<Swap<u64>> {
+        self.ask().await?;
+        let mut state = self.script.state();
+        let queue = state.entries.iter().filter(|(_, it)| it.name == *next.name());
+        if !queue.map(|(number, it)| (number, it.session)).eq([(entry, self.id)]) {
+            return Ok(Swap::Stays);
+        }
+        state.entries.remove(entry);
+        state.last += 1;
+        let number = state.last;
+        state.entries.insert(number, self.entry(next.name(), next.owner()));
+        Ok(Swap::To(number))
     }
 
     async fn withdraw(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
