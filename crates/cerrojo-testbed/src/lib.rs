@@ -71,7 +71,7 @@ pub use nginx::Nginx;
 pub use port::Port;
 pub use postgres::{PgBouncer, PgBouncerBuilder, PostgresBackup, PostgresBuilder, PostgresServer};
 pub use process::Process;
-pub use proxy::{Bytes, Counts, Direction, Proxy, RoundTrips, fewest_round_trips};
+pub use proxy::{Bytes, Counts, Direction, Proxy, RoundTrips, steady_round_trips};
 pub use redis::{
     ClusterReplica, MovingSlot, RedisBuilder, RedisClient, RedisCluster, RedisServer, Reply,
     Sentinels,

@@ -23,7 +23,7 @@ use rustix::event::{EventfdFlags, eventfd};
 pub(crate) use self::connection::Reception;
 pub use self::pipe::{Bytes, Counts, Direction};
 use self::pump::{Order, Pump};
-pub use self::round_trips::{RoundTrips, fewest_round_trips};
+pub use self::round_trips::{RoundTrips, steady_round_trips};
 use crate::port::Port;
 
 /// A TCP proxy in front of a port of 127.0.0.1, on a port of its own.

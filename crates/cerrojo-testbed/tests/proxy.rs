@@ -13,7 +13,7 @@ use std::{
 use cerrojo_testbed::{
     Counts,
     Direction::{ToClient, ToServer},
-    Port, Proxy, fewest_round_trips,
+    Port, Proxy, steady_round_trips,
 };
 
 const LONG: Duration = Duration::from_secs(20);
@@ -357,7 +357,7 @@ fn it_rests_while_nobody_reads_and_while_all_is_swallowed() {
 /// Asserts that `operation` takes `expected` round trips. It gets two connections that are open already.
 #[track_caller]
 fn assert_round_trips(expected: u32, server: u16, operation: impl Fn(&Proxy, [TcpStream; 2])) {
-    let fewest = fewest_round_trips(expected, || async {
+    let steady = steady_round_trips(expected, || async {
         let proxy = Proxy::start(server).unwrap();
         let streams = [client(&proxy), client(&proxy)];
         // Copies keep the connections open, so their ends are no part of the count.
@@ -367,15 +367,15 @@ fn assert_round_trips(expected: u32, server: u16, operation: impl Fn(&Proxy, [Tc
         operation(&proxy, streams);
         round_trips.stop().unwrap()
     });
-    assert_eq!(pin!(fewest).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(expected));
+    assert_eq!(pin!(steady).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(expected));
 }
 
 #[test]
 fn a_count_that_is_too_low_is_repeated_twice_at_most() {
     for (counts, result) in [(&[5, 7, 5, 6][..], 6), (&[5, 5, 5, 6], 5), (&[8, 7], 7)] {
         let mut counts = counts.iter().cycle();
-        let fewest = fewest_round_trips(6, || std::future::ready(*counts.next().unwrap()));
-        assert_eq!(pin!(fewest).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(result));
+        let steady = steady_round_trips(6, || std::future::ready(*counts.next().unwrap()));
+        assert_eq!(pin!(steady).poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(result));
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
     thread,
 };
 
-use cerrojo_testbed::{PostgresBuilder, PostgresServer, Proxy, Shared, fewest_round_trips};
+use cerrojo_testbed::{PostgresBuilder, PostgresServer, Proxy, Shared, steady_round_trips};
 use cerrojo_tests::faults::Breakable;
 use futures_util::FutureExt;
 use libtest_mimic::Trial;
@@ -249,7 +249,7 @@ fn a_job_starts_after_four_round_trips(_: &Servers) {
     let site = Site::on(Arc::new(server)).with_tables();
     let proxy = Proxy::start(site.server.port()).unwrap();
     let url = site.url(CLIENT).replace(&site.server.address(), &proxy.address());
-    let fewest = fewest_round_trips(4, || async {
+    let steady = steady_round_trips(4, || async {
         let world = World::on(format!("{url}&sslmode=disable"));
         let round_trips = proxy.count_round_trips().unwrap();
         let runner = world.enter("in", &["x"]);
@@ -257,7 +257,7 @@ fn a_job_starts_after_four_round_trips(_: &Servers) {
         world.leave("in", runner);
         count
     });
-    assert_eq!(fewest.now_or_never(), Some(4));
+    assert_eq!(steady.now_or_never(), Some(4));
 }
 
 fn a_url_that_is_wrong_is_not_repeated(_: &Servers) {

@@ -2,7 +2,7 @@
 
 mod redlock;
 
-use cerrojo_testbed::{Proxy, RedisServer, fewest_round_trips};
+use cerrojo_testbed::{Proxy, RedisServer, steady_round_trips};
 use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 use serde_json::Value;
@@ -181,12 +181,12 @@ fn a_job_starts_after_three_round_trips(servers: &Servers) {
     let site = servers.store();
     let proxy = Proxy::start(site.server.port()).unwrap();
     let world = World::on(format!("redis://:{PASSWORD}@{}", proxy.address()));
-    let fewest = fewest_round_trips(3, || async {
+    let steady = steady_round_trips(3, || async {
         let round_trips = proxy.count_round_trips().unwrap();
         let runner = world.enter("in", &["x"]);
         let count = round_trips.stop().unwrap();
         world.leave("in", runner);
         count
     });
-    assert_eq!(cerrojo_tests::runtime().block_on(fewest), 3);
+    assert_eq!(cerrojo_tests::runtime().block_on(steady), 3);
 }

@@ -4,7 +4,7 @@ use std::io;
 
 use super::{Proxy, pump::Pump};
 
-/// How often [`fewest_round_trips`] tries at most.
+/// How often [`steady_round_trips`] tries at most.
 const ATTEMPTS_MAX: usize = 30;
 /// How many counts may be too low by accident.
 const TOO_LOW_MAX: usize = 2;
@@ -27,14 +27,14 @@ impl Proxy {
     /// On a busy machine a count can be wrong, so a test makes several:
     ///
     /// ```no_run
-    /// # use cerrojo_testbed::{Proxy, fewest_round_trips};
+    /// # use cerrojo_testbed::{Proxy, steady_round_trips};
     /// # async fn test(proxy: Proxy, acquire: impl AsyncFn()) {
-    /// let fewest = fewest_round_trips(1, || async {
+    /// let steady = steady_round_trips(1, || async {
     ///     let round_trips = proxy.count_round_trips().unwrap();
     ///     let _guard = acquire().await;
     ///     round_trips.stop().unwrap()
     /// });
-    /// assert_eq!(fewest.await, 1);
+    /// assert_eq!(steady.await, 1);
     /// # }
     /// ```
     ///
@@ -71,7 +71,7 @@ impl Drop for RoundTrips<'_> {
 /// A client that stalls, or a heartbeat that comes in between, raises a count. If the proxy or the server stalls until Linux sends
 /// a delayed ACK, a request that Nagle's algorithm kept back joins the round trip before it, and the count is too low.
 /// See [`Proxy::count_round_trips`] for an example.
-pub async fn fewest_round_trips<F: Future<Output = u32>>(
+pub async fn steady_round_trips<F: Future<Output = u32>>(
     expected: u32,
     mut attempt: impl FnMut() -> F,
 ) -> u32 {

@@ -6,7 +6,7 @@ use cerrojo::{
     Deadline, Locker, Ttl, clock,
     spi::{Lease, Request},
 };
-use cerrojo_testbed::{Proxy, fewest_round_trips};
+use cerrojo_testbed::{Proxy, steady_round_trips};
 
 use super::{
     site::Site,
@@ -51,8 +51,8 @@ pub async fn a_warm_acquire_and_a_release_take_one_round_trip_each<S: Store>(
             }
         };
         cycles().await;
-        let fewest = fewest_round_trips(CYCLES * 2, || async { count(&proxy, cycles()).await.0 });
-        assert_eq!(fewest.await, CYCLES * 2, "with a TTL of {ttl_ms} ms");
+        let steady = steady_round_trips(CYCLES * 2, || async { count(&proxy, cycles()).await.0 });
+        assert_eq!(steady.await, CYCLES * 2, "with a TTL of {ttl_ms} ms");
     }
     Ok(())
 }
@@ -69,11 +69,11 @@ pub async fn after_a_pause<S: Store>(site: &Site<S>, length: Ttl, expected: u32)
     let (proxy, url) = counted(site, "")?;
     let locks = S::open(&url).await?;
     locks.acquire(NAME).ttl(length).await?.release().await?;
-    let fewest = fewest_round_trips(expected, || async {
+    let steady = steady_round_trips(expected, || async {
         clock::sleep(length.get() / 15).await;
         of_an_acquire(&proxy, &locks, length).await
     });
-    Ok(fewest.await)
+    Ok(steady.await)
 }
 
 /// The pause is short, because the tests' ZooKeeper removes the lock's node within a second.
@@ -86,7 +86,7 @@ pub async fn an_acquire_after_a_pause_takes_one_round_trip<S: Store>(site: Site<
 pub async fn an_acquire_long_after_a_wait_takes_one_round_trip<S: Store>(site: Site<S>) -> Outcome {
     let ((proxy, url), length) = (counted(&site, "")?, ttl(30_000));
     let (holder, locks) = (site.locks().await?, S::open(&url).await?);
-    let fewest = fewest_round_trips(1, || async {
+    let steady = steady_round_trips(1, || async {
         let held = holder.acquire(NAME).await.unwrap();
         let waiter = Waiter::start(&locks, length);
         site.until_queued(2).await.unwrap();
@@ -95,7 +95,7 @@ pub async fn an_acquire_long_after_a_wait_takes_one_round_trip<S: Store>(site: S
         waiter.entered().await.unwrap().0.release().await.unwrap();
         of_an_acquire(&proxy, &locks, length).await
     });
-    assert_eq!(fewest.await, 1);
+    assert_eq!(steady.await, 1);
     Ok(())
 }
 
@@ -104,7 +104,7 @@ pub async fn a_cold_start_takes_few_round_trips<S: Store>(site: Site<S>) -> Outc
     // The first client makes the store.
     site.locks().await?;
     let mut names = (0..).map(|number| format!("job-{number}"));
-    let fewest = fewest_round_trips(S::COLD_START, || {
+    let steady = steady_round_trips(S::COLD_START, || {
         let (name, proxy, url) = (names.next().unwrap(), &proxy, &url);
         async move {
             let (round_trips, (locks, guard)) = count(proxy, async {
@@ -118,7 +118,7 @@ pub async fn a_cold_start_takes_few_round_trips<S: Store>(site: Site<S>) -> Outc
             round_trips
         }
     });
-    assert_eq!(fewest.await, S::COLD_START);
+    assert_eq!(steady.await, S::COLD_START);
     Ok(())
 }
 
@@ -127,7 +127,7 @@ pub async fn of_a_hand_off<S: Store>(site: &Site<S>, options: &str, expected: u3
     let ((proxy, url), length) = (counted(site, options)?, ttl(TTLS_MS[1]));
     let (holder, other) = (S::open(&url).await?, S::open(&url).await?);
     let third = site.locks().await?;
-    let fewest = fewest_round_trips(expected, || async {
+    let steady = steady_round_trips(expected, || async {
         let held = holder.acquire(NAME).ttl(length).await.unwrap();
         let waiter = Waiter::start(&other, length);
         site.until_queued(2).await.unwrap();
@@ -140,7 +140,7 @@ pub async fn of_a_hand_off<S: Store>(site: &Site<S>, options: &str, expected: u3
         behind.entered().await.unwrap().0.release().await.unwrap();
         round_trips
     });
-    Ok(fewest.await)
+    Ok(steady.await)
 }
 
 pub async fn a_hand_off_after_a_long_wait_takes_two_round_trips<S: Store>(
@@ -154,7 +154,7 @@ pub async fn a_swap_takes_one_round_trip<S: Store>(site: Site<S>) -> Outcome {
     let (proxy, url) = counted(&site, "")?;
     let store = S::connect(&url).await?;
     let request = || Request::new(NAME.parse().unwrap(), ttl(30_000)).with_wait(LONG);
-    let fewest = fewest_round_trips(2, || async {
+    let steady = steady_round_trips(2, || async {
         let mut lease = granted(&store, &request()).await.unwrap();
         let swaps = async { [lease.swap(&request()).await, lease.swap(&request()).await] };
         let (round_trips, swapped) = count(&proxy, swaps).await;
@@ -162,6 +162,6 @@ pub async fn a_swap_takes_one_round_trip<S: Store>(site: Site<S>) -> Outcome {
         lease.release().await.unwrap();
         round_trips
     });
-    assert_eq!(fewest.await, 2);
+    assert_eq!(steady.await, 2);
     Ok(())
 }

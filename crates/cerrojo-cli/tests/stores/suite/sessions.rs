@@ -1,6 +1,6 @@
 //! Stores with sessions: a program's sessions end with the program.
 
-use cerrojo_testbed::fewest_round_trips;
+use cerrojo_testbed::steady_round_trips;
 use rustix::process::Signal;
 
 use super::{Store, Tests, minimum_hold::behind_a_proxy};
@@ -42,7 +42,7 @@ fn round_trips_of_a_run(store: &dyn Store) {
     site.world().run(&["store", "init"]).assert_code(0);
     let (path, world) = behind_a_proxy(&*site);
     let mut names = (0..).map(|number| format!("x{number}"));
-    let fewest = fewest_round_trips(expected, || {
+    let steady = steady_round_trips(expected, || {
         let name = names.next().unwrap();
         let script = format!("touch {name}; while [ -e {name} ]; do sleep 0.02; done");
         let counting = path.count_round_trips().unwrap();
@@ -53,7 +53,7 @@ fn round_trips_of_a_run(store: &dyn Store) {
         runner.finish().assert_code(0);
         std::future::ready(round_trips)
     });
-    assert_eq!(cerrojo_tests::runtime().block_on(fewest), expected);
+    assert_eq!(cerrojo_tests::runtime().block_on(steady), expected);
 }
 
 fn the_ttl_that_is_told(store: &dyn Store) {

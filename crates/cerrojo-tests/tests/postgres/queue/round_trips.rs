@@ -5,7 +5,7 @@ use cerrojo::{
     backend::postgres::Postgres,
     spi::{Lease, Request},
 };
-use cerrojo_testbed::{Proxy, fewest_round_trips};
+use cerrojo_testbed::{Proxy, steady_round_trips};
 use cerrojo_tests::{Outcome, granted, queue::QueueSite, ttl, waiter::NAME};
 
 use super::site::{PATIENT, Site};
@@ -22,7 +22,7 @@ pub(crate) async fn a_warm_acquire_and_a_release_take_one_round_trip_each(site: 
     let proxy = Proxy::start(site.server.port())?;
     let store = connect(&site.url_at(proxy.port(), PATIENT)).await?;
     let locks = Locker::new(store.clone());
-    let cycle = fewest_round_trips(2, || async {
+    let cycle = steady_round_trips(2, || async {
         let (acquiring, guard) = counted(&proxy, locks.acquire(NAME).into_future()).await;
         let (releasing, released) = counted(&proxy, guard.unwrap().release()).await;
         released.unwrap();
@@ -30,7 +30,7 @@ pub(crate) async fn a_warm_acquire_and_a_release_take_one_round_trip_each(site: 
         acquiring + releasing
     });
     assert_eq!(cycle.await, 2);
-    let with_successors = fewest_round_trips(1, || async {
+    let with_successors = steady_round_trips(1, || async {
         let request = Request::new(NAME.parse().unwrap(), ttl(60_000)).with_successors(9);
         let (acquiring, lease) = counted(&proxy, granted(&store, &request)).await;
         let mut lease = lease.unwrap();
@@ -45,7 +45,7 @@ pub(crate) async fn a_warm_acquire_and_a_release_take_one_round_trip_each(site: 
 /// TCP's handshake, the login, the greeting and the acquire.
 // Proves: bounded-cost
 pub(crate) async fn a_cold_start_takes_four_round_trips_to_the_grant(site: Site) -> Outcome {
-    let fewest = fewest_round_trips(4, || async {
+    let steady = steady_round_trips(4, || async {
         let proxy = Proxy::start(site.server.port()).unwrap();
         let url = site.url_at(proxy.port(), PATIENT);
         let start = async { Locker::new(Postgres::connect(&url).await?).acquire(NAME).await };
@@ -53,6 +53,6 @@ pub(crate) async fn a_cold_start_takes_four_round_trips_to_the_grant(site: Site)
         guard.unwrap().release().await.unwrap();
         count
     });
-    assert_eq!(fewest.await, 4);
+    assert_eq!(steady.await, 4);
     Ok(())
 }

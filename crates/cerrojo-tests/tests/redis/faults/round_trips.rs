@@ -1,7 +1,7 @@
 //! How often a client waits for the server.
 
 use cerrojo::{AnyLocker, OwnerId};
-use cerrojo_testbed::{RedisServer, fewest_round_trips};
+use cerrojo_testbed::{RedisServer, steady_round_trips};
 use cerrojo_tests::{Outcome, test, works};
 use futures_util::future::join_all;
 use libtest_mimic::Trial;
@@ -34,33 +34,33 @@ async fn warm() -> Outcome<(Site, Locks)> {
 
 async fn acquire() -> Outcome {
     let (site, locks) = warm().await?;
-    let fewest = fewest_round_trips(1, || async {
+    let steady = steady_round_trips(1, || async {
         let (count, guard) = site.counted(locks.acquire("a")).await;
         guard.unwrap().release().await.unwrap();
         count
     });
-    assert_eq!(fewest.await, 1);
+    assert_eq!(steady.await, 1);
     Ok(())
 }
 
 async fn release() -> Outcome {
     let (site, locks) = warm().await?;
     for is_given_out in [false, true] {
-        let fewest = fewest_round_trips(1, || async {
+        let steady = steady_round_trips(1, || async {
             let guard = locks.acquire("a").await.unwrap();
             let _: Option<OwnerId> = is_given_out.then(|| guard.owner());
             let (count, released) = site.counted(guard.release()).await;
             released.unwrap();
             count
         });
-        assert_eq!(fewest.await, 1, "{is_given_out}");
+        assert_eq!(steady.await, 1, "{is_given_out}");
     }
     Ok(())
 }
 
 async fn many() -> Outcome {
     let (site, locks) = warm().await?;
-    let fewest = fewest_round_trips(2, || async {
+    let steady = steady_round_trips(2, || async {
         let all = (0..40).map(|number| locks.acquire(format!("job/{number}")).into_future());
         let (to_acquire, guards) = site.counted(join_all(all)).await;
         let all = guards.into_iter().map(|guard| guard.unwrap().release());
@@ -68,7 +68,7 @@ async fn many() -> Outcome {
         released.into_iter().for_each(Result::unwrap);
         to_acquire + to_release
     });
-    assert_eq!(fewest.await, 2);
+    assert_eq!(steady.await, 2);
     Ok(())
 }
 
@@ -77,13 +77,13 @@ async fn cold_start() -> Outcome {
     let site = Site::of(&RedisServer::builder().user("locker", "on >p ~* &* +@all"))?;
     works(&site.locks().await?, "other").await?;
     for url in [site.url(""), format!("redis://locker:p@{}/3", site.proxy.address())] {
-        let fewest = fewest_round_trips(3, || async {
+        let steady = steady_round_trips(3, || async {
             let start = async { AnyLocker::connect(&url).await?.acquire("a").await };
             let (count, guard) = site.counted(start).await;
             guard.unwrap().release().await.unwrap();
             count
         });
-        assert_eq!(fewest.await, 3, "{url}");
+        assert_eq!(steady.await, 3, "{url}");
     }
     Ok(())
 }

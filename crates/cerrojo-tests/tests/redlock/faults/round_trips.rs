@@ -1,6 +1,6 @@
 //! How often a client waits for a node.
 
-use cerrojo_testbed::fewest_round_trips;
+use cerrojo_testbed::steady_round_trips;
 use cerrojo_tests::{Outcome, test, works};
 use libtest_mimic::Trial;
 
@@ -15,11 +15,11 @@ async fn cycle() -> Outcome {
     let fleet = Fleet::start(2)?;
     let (locks, proxy) = (fleet.locks().await?, &fleet.nodes[0].proxy);
     works(&locks, "other").await?;
-    let fewest = fewest_round_trips(2, || async {
+    let steady = steady_round_trips(2, || async {
         let round_trips = proxy.count_round_trips().unwrap();
         locks.acquire("a").await.unwrap().release().await.unwrap();
         round_trips.stop().unwrap()
     });
-    assert_eq!(fewest.await, 2);
+    assert_eq!(steady.await, 2);
     Ok(())
 }
