@@ -18,7 +18,7 @@ use super::{
     Session, SessionStore,
     cleanup::{OwnerKey, Target, false_if_ended},
     live::{LiveSession, Reservation},
-    pool::{self, Fit, Pool, Sharing},
+    pool::{self, Pool, Sharing},
 };
 use crate::{
     Error, ErrorKind, LockName, OwnerId, Result, Ttl,
@@ -72,19 +72,9 @@ impl<S: Session> Default for Uncertain<S> {
 pub(super) type SlotOf<S> = Reservation<<S as SessionStore>::Session>;
 
 impl<S: SessionStore> Client<S> {
-    /// A session for a new lease. A full pool can make it shorter or longer.
     pub(super) async fn session(&self, ttl: Ttl) -> Result<Arc<LiveSession<S::Session>>> {
-        self.fitting_session(ttl, Fit::Nearest).await
-    }
-
-    /// A session with this TTL or a longer one.
-    pub(super) async fn session_of(&self, ttl: Ttl) -> Result<Arc<LiveSession<S::Session>>> {
-        self.fitting_session(ttl, Fit::NoShorter).await
-    }
-
-    async fn fitting_session(&self, ttl: Ttl, fit: Fit) -> Result<Arc<LiveSession<S::Session>>> {
         match self.sharing {
-            Sharing::PerTtl => self.pool.session(ttl, fit).await,
+            Sharing::PerTtl => self.pool.session(ttl).await,
             Sharing::PerLock => pool::open(&*self.store, ttl).await,
         }
     }

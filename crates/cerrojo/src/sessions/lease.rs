@@ -32,6 +32,17 @@ pub struct SessionLease<S: SessionStore> {
     /// Whether a renewal by the owner id has moved it to a session of its own, with the TTL that was asked for. It can be
     /// released or kept as it is: its next renewal attaches it.
     pub(super) is_alone: bool,
+    pub(super) move_back: MoveBack,
+}
+
+/// How far an unfinished move to the lease's own TTL has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MoveBack {
+    NotBegun,
+    /// Its target was not ready. The next renewal leaves the lock where it is, and needs no new connection.
+    Begun,
+    /// It may still take effect, and its target could end within a renewed validity. So a renewal needs another move, which voids it.
+    Sent,
 }
 
 /// The entry of a lease, and its session.
@@ -95,23 +106,36 @@ impl<S: SessionStore> SessionLease<S> {
         }
     }
 
-    /// Moves the entry to a session with the lease's own TTL, or the next longer one, unless the entry has changed. Without such a
-    /// session it stays where it is, and the next renewal tries again.
+    /// Moves the entry to a session with the lease's own TTL, unless the entry has changed. Without such a session, it stays in its longer one.
     async fn move_to_own_ttl(&mut self) -> Result<()> {
-        let own = self.client.session_of(self.length.ttl).await;
-        let (Ok(own), Some(attached)) = (own, &mut self.attached) else { return Ok(()) };
-        if own.session.ttl() >= attached.live.session.ttl() {
-            return Ok(());
-        }
+        let own = match self.move_back {
+            MoveBack::NotBegun => {
+                self.move_back = MoveBack::Begun;
+                let Ok(own) = self.client.session_of(self.length.ttl).await else { return Ok(()) };
+                own
+            }
+            MoveBack::Begun => {
+                self.move_back = MoveBack::NotBegun;
+                return Ok(());
+            }
+            MoveBack::Sent => self.client.session_of(self.length.ttl).await?,
+        };
+        let Some(attached) = &mut self.attached else { return Ok(()) };
         let guard = own.move_guard(OwnerKey::new(&self.name, self.owner)).await;
         let taken = match own.heartbeat_within(Duration::ZERO).await {
-            Ok(_) => own.session.take(&mut attached.entry).await,
+            Ok(_) => {
+                self.move_back = MoveBack::Sent;
+                own.session.take(&mut attached.entry).await
+            }
             Err(error) => Err(error),
         };
         match taken {
-            Ok(true) => attached.live = own.reserve(self.client.store.weight(&self.name)),
+            Ok(true) => {
+                attached.live = own.reserve(self.client.store.weight(&self.name));
+                self.move_back = MoveBack::NotBegun;
+            }
             Ok(false) => {}
-            // The target session has expired unused. The next renewal tries a new one.
+            // The target session has expired unused. A later renewal tries a new one.
             Err(error) if error.kind() == ErrorKind::Lost => own.end(),
             Err(error) => return Err(error),
         }
@@ -124,7 +148,7 @@ impl<S: SessionStore> SessionLease<S> {
         let (name, length) = (&self.name, self.length);
         let mut found = self.client.resume(name, self.owner, length.ttl, Some(length)).await?;
         (self.attached, self.counted_from) = (found.attached.take(), found.counted_from);
-        (self.share, self.is_alone) = (found.share, false);
+        (self.share, self.is_alone, self.move_back) = (found.share, false, found.move_back);
         Ok(())
     }
 
@@ -334,6 +358,7 @@ impl<S: SessionStore> Client<S> {
             share: live.session.share(&entry),
             version: None,
             is_alone: false,
+            move_back: MoveBack::NotBegun,
             client: Arc::clone(self),
             name: name.clone(),
             owner,

@@ -229,7 +229,7 @@ impl<S: Session> LiveSession<S> {
     /// The results of a write, and of a heartbeat that shares its round trip. Unless `is_needed` says so of the first, the second is
     /// only the last heartbeat.
     ///
-    /// It is sent after a fortieth of the TTL, so that the last one is still [recent](Self::recent_heartbeat) when the write ends.
+    /// A new one is sent if the last is older than a fortieth of the TTL. So it is still [recent](Self::recent_heartbeat) after a write of that length.
     pub(super) async fn with_heartbeat<T>(
         &self,
         write: impl Future<Output = Result<T>>,

@@ -12,8 +12,9 @@ use super::{
     HeldEntry, Session, SessionEnd, SessionLease, SessionStore,
     cleanup::OwnerKey,
     client::{Client, TRIES_MAX},
-    lease::Length,
+    lease::{Length, MoveBack},
     live::{LiveSession, MoveEnd},
+    pool,
     store::EntryOf,
 };
 use crate::{
@@ -172,6 +173,15 @@ impl<S: SessionStore> Client<S> {
         Ok(taken.map(|heartbeat| self.lease(live, (name, owner), entry, heartbeat)))
     }
 
+    /// A session with this TTL or a longer one.
+    pub(super) async fn session_of(&self, ttl: Ttl) -> Result<Arc<LiveSession<S::Session>>> {
+        let live = self.session(ttl).await?;
+        match live.session.ttl() >= ttl {
+            true => Ok(live),
+            false => pool::open(&*self.store, ttl).await,
+        }
+    }
+
     /// Moves the owner's lock to a session of its own that lasts for this TTL or more, unless it is in one. Its keeper follows it.
     pub(super) async fn detach(
         self: &Arc<Self>,
@@ -202,6 +212,7 @@ impl<S: SessionStore> Client<S> {
                 length: Length::of(&alone),
                 attached: None,
                 is_alone: false,
+                move_back: MoveBack::NotBegun,
                 counted_from: begun,
             };
             match moved {

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The most sessions that locks share. Beyond that, a lock with a new TTL gets the next longer session, or else the
-/// longest. Only a lock that moves, and is promised for longer than all of them, adds one more.
+/// longest. A held lock that moves, and is promised for longer than that, gets a session of its own.
 pub const SESSIONS_MAX: usize = 16;
 
 /// How long a session that a waiter has left stays open, where sessions are few. A shorter wait finds it again.
@@ -42,15 +42,6 @@ impl Sharing {
             Some(_) => Err("`sessions` must be per-ttl or per-lock".to_owned()),
         }
     }
-}
-
-/// What a full pool does if all its sessions are shorter than the TTL that is asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fit {
-    /// It gives the longest.
-    Nearest,
-    /// It opens one more.
-    NoShorter,
 }
 
 /// The shared session for one TTL, or the error of opening it. `None`: it is being opened.
@@ -112,10 +103,9 @@ impl<S: SessionStore> Pool<S> {
     pub(super) async fn session(
         self: &Arc<Self>,
         ttl: Ttl,
-        fit: Fit,
     ) -> Result<Arc<LiveSession<S::Session>>> {
         loop {
-            let wanted = self.row(ttl, fit);
+            let wanted = self.row(ttl);
             let mut row = watch::Receiver::clone(&wanted);
             let opened = row.wait_for(Option::is_some).await.ok().and_then(|opened| opened.clone());
             match opened {
@@ -144,16 +134,15 @@ impl<S: SessionStore> Pool<S> {
         rows.len() >= SESSIONS_MAX && !rows.iter().any(|row| row.serves(ttl))
     }
 
-    fn row(self: &Arc<Self>, ttl: Ttl, fit: Fit) -> Arc<watch::Receiver<Opened<S::Session>>> {
+    fn row(self: &Arc<Self>, ttl: Ttl) -> Arc<watch::Receiver<Opened<S::Session>>> {
         let mut rows = self.rows.lock();
         rows.retain(Row::is_usable);
         if rows.len() >= SESSIONS_MAX && !rows.iter().any(|row| row.serves(ttl)) {
             // An unused session would stay for its TTL, and decide the TTL of this lock meanwhile.
-            let excess = rows.len() + 1 - SESSIONS_MAX;
-            rows.extract_if(.., |row| row.is_unused()).take(excess).for_each(drop);
+            let unused = rows.iter().position(Row::is_unused);
+            drop(unused.map(|at| rows.remove(at)));
         }
-        let found =
-            rows.iter().position(|row| row.serves(ttl)).or_else(|| nearest(&rows, ttl, fit));
+        let found = rows.iter().position(|row| row.serves(ttl)).or_else(|| nearest(&rows, ttl));
         if let Some(row) = found.and_then(|at| rows.get_mut(at)) {
             row.asked = Instant::now();
             return Arc::clone(&row.opened);
@@ -219,14 +208,14 @@ impl<S: SessionStore> Pool<S> {
     }
 }
 
-/// If the pool is full: the index of the session with the next longer TTL, or else of the longest if that fits.
-fn nearest<S: Session>(rows: &[Row<S>], ttl: Ttl, fit: Fit) -> Option<usize> {
+/// If the pool is full: the index of the session with the next longer TTL, or else of the longest.
+fn nearest<S: Session>(rows: &[Row<S>], ttl: Ttl) -> Option<usize> {
     if rows.len() < SESSIONS_MAX {
         return None;
     }
     let ttls = || rows.iter().map(Row::ttl).zip(0..);
     let longer = ttls().filter(|(granted, _)| *granted >= ttl).min();
-    longer.or_else(|| ttls().max().filter(|_| fit == Fit::Nearest)).map(|(_, at)| at)
+    longer.or_else(|| ttls().max()).map(|(_, at)| at)
 }
 
 pub(super) async fn open<S: SessionStore>(

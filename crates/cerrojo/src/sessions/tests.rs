@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::task::JoinSet;
 
-use self::script::{CALL_LIMIT, Script};
+use self::script::{CALL_LIMIT, Script, TRIP};
 use super::{SESSIONS_MAX, Sessions, Sharing};
 use crate::{
     ErrorKind, LockName, Locker, OwnerId, Result, Ttl,
@@ -73,17 +73,16 @@ async fn locks_share_one_session_for_each_ttl_that_is_granted() {
 /// A grant needs a heartbeat of the last twentieth of the TTL. The last one may get too old while the entry is written.
 #[tokio::test(start_paused = true)]
 async fn an_acquire_takes_one_round_trip_whatever_the_age_of_the_last_heartbeat() {
-    let mut lengths = Vec::new();
     for pause in (0..1_100).map(Duration::from_millis) {
         let locks = shared(&Script::default());
         let _other = granted(&locks, "other", secs(20)).await;
         pass(pause).await;
-        let asked = Instant::now();
-        let _held = granted(&locks, "a", secs(20)).await;
-        lengths.push(Instant::now().since(asked));
+        tokio::select! {
+            biased;
+            _held = granted(&locks, "a", secs(20)) => {}
+            () = pass(TRIP) => panic!("a second round trip after {pause:?}"),
+        }
     }
-    lengths.dedup();
-    assert_eq!(lengths.len(), 1, "{lengths:?}");
 }
 
 /// A lease whose swap has sent a heartbeat that failed in this way, from when it counted before, and the swap's result.

@@ -204,7 +204,7 @@ impl<S: SessionStore> Client<S> {
             clock::sleep(mem::replace(&mut pause, ttl.get() / 3)).await;
             if !self.pool.lacks(ttl) {
                 let beat = async {
-                    let own = self.session(ttl).await?;
+                    let own = self.pool.session(ttl).await?;
                     // A holder keeps its session alive itself. A waiter must not do that for one that has gone silent.
                     match own.has_entries() {
                         true => Ok(None),

@@ -131,73 +131,79 @@ async fn a_lock_moves_back_when_the_longer_promise_is_nearly_over() {
     assert_eq!(script.session_ttl_of("a"), Some(secs(6)));
 }
 
+/// A lease of 6 s in a session of 10 s. Its next renewal opens a session to move back to.
+async fn due_to_move_back(script: &Script) -> [Leased; 1] {
+    let locks = Sessions::new(script.clone(), Sharing::PerLock);
+    let mut kept = [granted(&locks, "a", secs(6)).await];
+    shared(script).renew(&name("a"), kept[0].owner(), secs(10)).await.unwrap();
+    keep(&mut kept, Duration::from_secs(4)).await;
+    pass(Duration::from_secs(2)).await;
+    kept
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_lock_that_gets_no_session_to_move_back_to_is_renewed_where_it_is() {
     let script = Script::default();
-    let (locks, others) = (Sessions::new(script.clone(), Sharing::PerLock), shared(&script));
-    let mut kept = [granted(&locks, "a", secs(6)).await];
-    others.renew(&name("a"), kept[0].owner(), secs(10)).await.unwrap();
-    keep(&mut kept, Duration::from_secs(2)).await;
+    let mut kept = due_to_move_back(&script).await;
     for _ in 0..10 {
         script.fail_to_open_once();
         keep(&mut kept, Duration::from_secs(2)).await;
     }
     assert_eq!(script.session_ttl_of("a"), Some(secs(10)));
-    keep(&mut kept, Duration::from_secs(4)).await;
+    keep(&mut kept, Duration::from_secs(6)).await;
     assert_eq!(script.session_ttl_of("a"), Some(secs(6)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_stays_where_it_is_while_the_full_pool_has_no_session_nearer_to_its_ttl() {
-    for others_from in [500, 3_600] {
-        let script = Script::default();
-        let (locks, others) = (shared(&script), shared(&script));
-        let mut kept = granted(&locks, "a", secs(600)).await;
-        others.renew(&name("a"), kept.owner(), secs(610)).await.unwrap();
-        kept.renew().await.unwrap();
-        let _held = with_other_ttls(&locks, others_from, SESSIONS_MAX - 1).await;
-        let before = (script.takes(), script.opened());
-        pass(Duration::from_secs(20)).await;
-        kept.renew().await.unwrap();
-        assert_eq!((script.takes(), script.opened()), before);
-        assert_eq!(script.session_ttl_of("a"), Some(secs(610)));
+async fn a_renewal_that_has_waited_in_vain_for_a_session_is_retried_without_one() {
+    let (script, limit) = (Script::default(), Duration::from_secs(2));
+    let [mut kept] = due_to_move_back(&script).await;
+    script.answer_late(Duration::from_hours(1), Duration::ZERO);
+    for _ in 0..10 {
+        clock::within(limit, kept.renew()).await.unwrap_err();
+        clock::within(limit, kept.renew()).await.unwrap().unwrap();
+    }
+    assert_eq!(script.session_ttl_of("a"), Some(secs(10)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_is_not_renewed_where_it_is_while_a_move_may_still_arrive() {
+    let script = Script::default();
+    let [mut kept] = due_to_move_back(&script).await;
+    script.refuse_moves();
+    kept.renew().await.unwrap_err();
+    for _ in 0..3 {
+        script.fail_to_open_once();
+        kept.renew().await.unwrap_err();
     }
 }
 
-/// The full pool has only shorter TTLs. Each lock is found in a session that ends before all of those.
 #[tokio::test(start_paused = true)]
-async fn leases_that_follow_their_locks_share_one_session_that_is_long_enough() {
+async fn a_lock_moves_back_to_no_shorter_session_though_the_pool_is_full() {
+    let script = Script::default();
+    let (locks, others) = (shared(&script), shared(&script));
+    let mut kept = granted(&locks, "a", secs(600)).await;
+    let _short = with_other_ttls(&locks, 500, SESSIONS_MAX - 1).await;
+    others.renew(&name("a"), kept.owner(), secs(610)).await.unwrap();
+    kept.renew().await.unwrap();
+    let _in_the_place_of_its_session = granted(&locks, "last", secs(400)).await;
+    pass(Duration::from_secs(20)).await;
+    kept.renew().await.unwrap();
+    assert_eq!(script.session_ttl_of("a"), Some(secs(600)));
+}
+
+/// The full pool has only shorter TTLs, and the lock is found in a session that ends before all of those.
+#[tokio::test(start_paused = true)]
+async fn a_lease_follows_its_lock_into_no_shorter_session_though_the_pool_is_full() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let _short = with_other_ttls(&locks, 500, SESSIONS_MAX).await;
-    let (names, mut kept) = (["a", "b", "c"], Vec::new());
-    for lock in names {
-        let request = Request::new(name(lock), secs(600)).delegated();
-        kept.push(ask(&locks, &request).await.unwrap().unwrap());
-    }
+    let request = Request::new(name("a"), secs(600)).delegated();
+    let mut kept = ask(&locks, &request).await.unwrap().unwrap();
     let _elsewhere = granted(&others, "other", secs(400)).await;
-    let opened = script.opened();
-    for (lock, kept) in names.into_iter().zip(&mut kept) {
-        script.move_to_session_of(lock, secs(400));
-        kept.renew().await.unwrap();
-        assert_eq!(script.session_ttl_of(lock), Some(secs(600)));
-    }
-    assert_eq!(script.opened(), opened + 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_sessions_that_resumed_locks_have_added_decide_no_ttl_once_they_are_unused() {
-    let script = Script::default();
-    let (locks, others) = (shared(&script), shared(&script));
-    let _short = with_other_ttls(&locks, 10, SESSIONS_MAX).await;
-    let mut resumed = Vec::new();
-    for long in with_other_ttls(&others, 3_600, 2).await {
-        resumed.push(locks.resume(&long.name, long.owner(), secs(10)).await.unwrap());
-    }
-    for mut lease in resumed {
-        lease.release().await.unwrap();
-    }
-    assert_eq!(granted(&locks, "a", secs(60)).await.ttl(), secs(25));
+    script.move_to_session_of("a", secs(400));
+    kept.renew().await.unwrap();
+    assert_eq!(script.session_ttl_of("a"), Some(secs(600)));
 }
 
 #[tokio::test(start_paused = true)]

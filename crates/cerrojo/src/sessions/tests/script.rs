@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The time of a round trip.
-const TRIP: Duration = Duration::from_micros(100);
+pub(super) const TRIP: Duration = Duration::from_micros(100);
 /// The time limit of a call that gets no answer.
 pub(super) const CALL_LIMIT: Duration = Duration::from_secs(2);
 
