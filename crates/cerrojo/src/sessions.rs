@@ -34,6 +34,7 @@ mod encoding;
 mod entering;
 mod lease;
 mod live;
+mod move_back;
 mod moves;
 mod pool;
 mod runtime;

@@ -7,6 +7,7 @@ use super::{
     cleanup::{OwnerKey, Target, false_if_ended},
     client::Client,
     live::{LiveSession, MoveEnd, Reservation},
+    move_back::MoveBack,
     store::EntryOf,
 };
 use crate::{
@@ -32,17 +33,7 @@ pub struct SessionLease<S: SessionStore> {
     /// Whether a renewal by the owner id has moved it to a session of its own, with the TTL that was asked for. It can be
     /// released or kept as it is: its next renewal attaches it.
     pub(super) is_alone: bool,
-    pub(super) move_back: MoveBack,
-}
-
-/// How far an unfinished move to the lease's own TTL has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MoveBack {
-    NotBegun,
-    /// Its target was not ready. The next renewal leaves the lock where it is, and needs no new connection.
-    Begun,
-    /// It may still take effect, and its target could end within a renewed validity. So a renewal needs another move, which voids it.
-    Sent,
+    pub(super) move_back: MoveBack<S::Session>,
 }
 
 /// The entry of a lease, and its session.
@@ -108,19 +99,8 @@ impl<S: SessionStore> SessionLease<S> {
 
     /// Moves the entry to a session with the lease's own TTL, unless the entry has changed. Without such a session, it stays in its longer one.
     async fn move_to_own_ttl(&mut self) -> Result<()> {
-        let own = match self.move_back {
-            MoveBack::NotBegun => {
-                self.move_back = MoveBack::Begun;
-                let Ok(own) = self.client.session_of(self.length.ttl).await else { return Ok(()) };
-                own
-            }
-            MoveBack::Begun => {
-                self.move_back = MoveBack::NotBegun;
-                return Ok(());
-            }
-            MoveBack::Sent => self.client.session_of(self.length.ttl).await?,
-        };
-        let Some(attached) = &mut self.attached else { return Ok(()) };
+        let target = self.move_back.target(&self.client, self.length.ttl).await?;
+        let (Some(own), Some(attached)) = (target, &mut self.attached) else { return Ok(()) };
         let guard = own.move_guard(OwnerKey::new(&self.name, self.owner)).await;
         let taken = match own.heartbeat_within(Duration::ZERO).await {
             Ok(_) => {
@@ -148,7 +128,7 @@ impl<S: SessionStore> SessionLease<S> {
         let (name, length) = (&self.name, self.length);
         let mut found = self.client.resume(name, self.owner, length.ttl, Some(length)).await?;
         (self.attached, self.counted_from) = (found.attached.take(), found.counted_from);
-        (self.share, self.is_alone, self.move_back) = (found.share, false, found.move_back);
+        (self.share, self.is_alone, self.move_back) = (found.share, false, MoveBack::NotBegun);
         Ok(())
     }
 

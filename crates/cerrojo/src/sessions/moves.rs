@@ -12,8 +12,9 @@ use super::{
     HeldEntry, Session, SessionEnd, SessionLease, SessionStore,
     cleanup::OwnerKey,
     client::{Client, TRIES_MAX},
-    lease::{Length, MoveBack},
+    lease::Length,
     live::{LiveSession, MoveEnd},
+    move_back::MoveBack,
     pool,
     store::EntryOf,
 };

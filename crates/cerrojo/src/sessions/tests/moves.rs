@@ -150,20 +150,20 @@ async fn a_lock_that_gets_no_session_to_move_back_to_is_renewed_where_it_is() {
         keep(&mut kept, Duration::from_secs(2)).await;
     }
     assert_eq!(script.session_ttl_of("a"), Some(secs(10)));
-    keep(&mut kept, Duration::from_secs(6)).await;
+    keep(&mut kept, Duration::from_secs(2)).await;
     assert_eq!(script.session_ttl_of("a"), Some(secs(6)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_that_has_waited_in_vain_for_a_session_is_retried_without_one() {
-    let (script, limit) = (Script::default(), Duration::from_secs(2));
+async fn renewals_go_on_while_the_session_to_move_back_to_is_slow_to_open() {
+    let script = Script::default();
     let [mut kept] = due_to_move_back(&script).await;
-    script.answer_late(Duration::from_hours(1), Duration::ZERO);
-    for _ in 0..10 {
-        clock::within(limit, kept.renew()).await.unwrap_err();
-        clock::within(limit, kept.renew()).await.unwrap().unwrap();
+    script.answer_late(Duration::from_secs(3), Duration::ZERO);
+    for session_ttl in [10, 10, 6] {
+        clock::within(Duration::from_millis(500), kept.renew()).await.unwrap().unwrap();
+        assert_eq!(script.session_ttl_of("a"), Some(secs(session_ttl)));
+        pass(Duration::from_secs(2)).await;
     }
-    assert_eq!(script.session_ttl_of("a"), Some(secs(10)));
 }
 
 #[tokio::test(start_paused = true)]
