@@ -39,6 +39,10 @@ impl<S: Session> MoveBack<S> {
         let wait = WAIT_MAX.min(ttl.get() / 20);
         let Ok(opened) = clock::within(wait, opened).await else { return Ok(None) };
         *self = Self::NotBegun;
-        Ok(opened.ok().and_then(Result::ok))
+        if let Ok(Err(error)) = &opened {
+            tell!(debug, %error, "a lock stays in a longer session, since no other could be opened");
+        }
+        // Other locks may have filled it since an earlier renewal.
+        Ok(opened.ok().and_then(Result::ok).filter(|live| !live.is_full()))
     }
 }
