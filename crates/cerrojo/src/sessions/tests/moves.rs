@@ -11,7 +11,7 @@ use super::{
 use crate::{
     ErrorKind, OwnerId, Result, Ttl,
     clock::{self, Instant},
-    sessions::{SESSIONS_MAX, Sharing},
+    sessions::{SESSIONS_MAX, Sharing, WEIGHT_MAX},
     spi::{Backend, Lease, Request},
 };
 
@@ -133,8 +133,11 @@ async fn a_lock_moves_back_when_the_longer_promise_is_nearly_over() {
 
 /// A lease of 6 s in a session of 10 s. Its next renewal opens a session to move back to.
 async fn due_to_move_back(script: &Script) -> [Leased; 1] {
-    let locks = Sessions::new(script.clone(), Sharing::PerLock);
-    let mut kept = [granted(&locks, "a", secs(6)).await];
+    due_to_move_back_in(&Sessions::new(script.clone(), Sharing::PerLock), script).await
+}
+
+async fn due_to_move_back_in(locks: &Sessions<Script>, script: &Script) -> [Leased; 1] {
+    let mut kept = [granted(locks, "a", secs(6)).await];
     shared(script).renew(&name("a"), kept[0].owner(), secs(10)).await.unwrap();
     keep(&mut kept, Duration::from_secs(4)).await;
     pass(Duration::from_secs(2)).await;
@@ -163,6 +166,26 @@ async fn renewals_go_on_while_the_session_to_move_back_to_is_slow_to_open() {
         clock::within(Duration::from_millis(500), kept.renew()).await.unwrap().unwrap();
         assert_eq!(script.session_ttl_of("a"), Some(secs(session_ttl)));
         pass(Duration::from_secs(2)).await;
+    }
+}
+
+/// One entry fills a session.
+#[tokio::test(start_paused = true)]
+async fn a_lock_does_not_move_back_into_a_session_that_has_filled_since_it_was_opened() {
+    let script = Script::default();
+    script.weigh(WEIGHT_MAX);
+    let locks = shared(&script);
+    let mut kept = due_to_move_back_in(&locks, &script).await;
+    let _in_the_pooled_session = granted(&locks, "b", secs(6)).await;
+    script.answer_late(Duration::from_secs(1), Duration::ZERO);
+    kept[0].renew().await.unwrap();
+    pass(Duration::from_secs(1)).await;
+    script.answer_late(Duration::ZERO, Duration::ZERO);
+    let _in_the_new_session = granted(&locks, "c", secs(6)).await;
+    for session_ttl in [10, 6] {
+        kept[0].renew().await.unwrap();
+        assert_eq!(script.most_in_one(), 1);
+        assert_eq!(script.session_ttl_of("a"), Some(secs(session_ttl)));
     }
 }
 
