@@ -30,6 +30,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         sessions::a_renewal_that_is_given_up_takes_no_other_along,
         sessions::a_resume_into_an_older_session_does_not_shorten_the_lease,
         sessions::a_shorter_renewal_or_resume_does_not_restart_the_longer_ttl,
+        sessions::a_lease_that_is_shorter_than_asked_for_is_refused,
         sessions::the_url_alone_opens_a_fenced_store,
         sessions::a_child_that_was_forked_after_a_connect_connects_again,
         sessions::a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease,

@@ -13,6 +13,10 @@ use cerrojo_tests::{
     eventually, millis, ttl,
 };
 use futures_util::future::try_join_all;
+use tokio::{
+    io::{self, AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
 
 use super::site::{NAME, Site};
 use crate::faults;
@@ -31,6 +35,49 @@ pub(crate) async fn the_heartbeat_of_a_ttl_that_may_have_checkpoints_is_confirme
 ) -> Outcome {
     assert_eq!(round_trips::after_a_pause(&site, ttl(301_000), 2).await?, 2);
     Ok(())
+}
+
+/// No etcd grants less than it is asked for, so a relay asks for less.
+pub(crate) async fn a_lease_that_is_shorter_than_asked_for_is_refused(site: Site) -> Outcome {
+    let (relay, server) = (TcpListener::bind("127.0.0.1:0").await?, site.server.port());
+    let url = format!("etcd://{}/{}", relay.local_addr()?, site.prefix);
+    tokio::spawn(async move {
+        while let Ok((client, _)) = relay.accept().await {
+            tokio::spawn(ask_for_7_s_instead_of_77(client, server));
+        }
+    });
+    let store = connected(|| Etcd::connect(&url)).await?;
+    let request = |ms| Ok::<_, cerrojo::Error>(Request::new(NAME.parse()?, ttl(ms)));
+    let error = store.acquire(&request(77_000)?).await.err().ok_or("it was granted")?;
+    assert!(format!("{error:?}").contains("the TTL of the lease is out of range"), "{error:?}");
+    assert_eq!(site.queue()?.len(), 0);
+    let _granted = store.acquire(&request(78_000)?).await?;
+    assert_eq!(lease(&site, NAME)?.0, 78);
+    Ok(())
+}
+
+async fn ask_for_7_s_instead_of_77(mut client: TcpStream, port: u16) -> io::Result<()> {
+    // The header of a gRPC message of 2 bytes, and the tag of its field `TTL`.
+    const BEFORE_TTL: [u8; 6] = [0, 0, 0, 0, 2, 8];
+    let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
+    let ((mut requests, mut to_client), (mut answers, mut to_server)) =
+        (client.split(), server.split());
+    let change_requests = async {
+        let (mut recent, mut chunk) = ([u8::MAX; 6], Vec::new());
+        while requests.read_buf(&mut chunk).await? > 0 {
+            for byte in &mut chunk {
+                if recent == BEFORE_TTL && *byte == 77 {
+                    *byte = 7;
+                }
+                recent.rotate_left(1);
+                recent[5] = *byte;
+            }
+            to_server.write_all(&chunk).await?;
+            chunk.clear();
+        }
+        to_server.shutdown().await
+    };
+    tokio::try_join!(change_requests, io::copy(&mut answers, &mut to_client)).map(drop)
 }
 
 /// Each call uses a new locker, as `cerrojo renew` and `cerrojo release` do.
