@@ -422,6 +422,27 @@ fn a_handshake_is_a_round_trip_and_two_at_once_are_one() {
 }
 
 #[test]
+fn a_round_trip_beyond_the_expected_ones_counts_only_if_it_is_awaited() {
+    let count = |expected: u32, last: fn(&mut TcpStream)| {
+        let steady = steady_round_trips(expected, || async {
+            let proxy = Proxy::start(echo()).unwrap();
+            let round_trips = proxy.count_round_trips_expecting(2).unwrap();
+            let mut stream = client(&proxy);
+            ask(&mut stream);
+            last(&mut stream);
+            round_trips.stop().unwrap()
+        });
+        pin!(steady).poll(&mut Context::from_waker(Waker::noop()))
+    };
+    let end_late = |stream: &mut TcpStream| {
+        stream.write_all(b"two").unwrap();
+        std::thread::sleep(Duration::from_millis(100));
+    };
+    assert_eq!(count(2, end_late), Poll::Ready(2));
+    assert_eq!(count(3, ask), Poll::Ready(3));
+}
+
+#[test]
 fn a_reply_that_nobody_waits_for_is_no_round_trip_and_passes_after_the_count() {
     assert_round_trips(0, echo(), |proxy, [mut first, _]| {
         first.write_all(b"one").unwrap();

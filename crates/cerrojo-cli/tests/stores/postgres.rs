@@ -11,13 +11,12 @@ use std::{
     thread,
 };
 
-use cerrojo_testbed::{PostgresBuilder, PostgresServer, Proxy, Shared, steady_round_trips};
+use cerrojo_testbed::{PostgresBuilder, PostgresServer, Proxy, Shared};
 use cerrojo_tests::faults::Breakable;
-use futures_util::FutureExt;
 use libtest_mimic::Trial;
 
 use crate::{
-    suite::{self, Facts, Place, Store, Tests, traced},
+    suite::{self, Facts, Place, Store, Tests, round_trips::assert_job_starts_after, traced},
     world::{Running, World, answer, eventually},
 };
 
@@ -249,15 +248,7 @@ fn a_job_starts_after_four_round_trips(_: &Servers) {
     let site = Site::on(Arc::new(server)).with_tables();
     let proxy = Proxy::start(site.server.port()).unwrap();
     let url = site.url(CLIENT).replace(&site.server.address(), &proxy.address());
-    let steady = steady_round_trips(4, || async {
-        let world = World::on(format!("{url}&sslmode=disable"));
-        let round_trips = proxy.count_round_trips().unwrap();
-        let runner = world.enter("in", &["x"]);
-        let count = round_trips.stop().unwrap();
-        world.leave("in", runner);
-        count
-    });
-    assert_eq!(steady.now_or_never(), Some(4));
+    assert_job_starts_after(4, &proxy, &World::on(format!("{url}&sslmode=disable")));
 }
 
 fn a_url_that_is_wrong_is_not_repeated(_: &Servers) {

@@ -2,13 +2,13 @@
 
 mod redlock;
 
-use cerrojo_testbed::{Proxy, RedisServer, steady_round_trips};
+use cerrojo_testbed::{Proxy, RedisServer};
 use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 use serde_json::Value;
 
 use crate::{
-    suite::{self, Facts, Place, Store, Tests, check_token},
+    suite::{self, Facts, Place, Store, Tests, check_token, round_trips::assert_job_starts_after},
     world::{World, eventually},
 };
 
@@ -181,12 +181,5 @@ fn a_job_starts_after_three_round_trips(servers: &Servers) {
     let site = servers.store();
     let proxy = Proxy::start(site.server.port()).unwrap();
     let world = World::on(format!("redis://:{PASSWORD}@{}", proxy.address()));
-    let steady = steady_round_trips(3, || async {
-        let round_trips = proxy.count_round_trips().unwrap();
-        let runner = world.enter("in", &["x"]);
-        let count = round_trips.stop().unwrap();
-        world.leave("in", runner);
-        count
-    });
-    assert_eq!(cerrojo_tests::runtime().block_on(steady), 3);
+    assert_job_starts_after(3, &proxy, &world);
 }

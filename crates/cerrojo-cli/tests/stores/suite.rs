@@ -5,6 +5,7 @@ mod loss;
 pub(crate) mod minimum_hold;
 pub(crate) mod once;
 pub(crate) mod queue;
+pub(crate) mod round_trips;
 mod scripts;
 mod secrets;
 mod sessions;

@@ -11,22 +11,26 @@ use super::pipe::Counts;
 /// request that Nagle's algorithm keeps back costs a round trip, as it does on a network.
 const CALM: Duration = Duration::from_millis(20);
 
+/// The same for a round trip beyond the expected ones. It is less than the shortest time limit of a call.
+const CALM_BEYOND: Duration = Duration::from_millis(500);
+
 /// When the held replies pass next, and how often they have.
 #[derive(Debug)]
 pub(super) struct Lockstep {
     pub(super) round_trips: u32,
+    expected: u32,
     traffic: Counts,
     calm_since: Instant,
 }
 
 impl Lockstep {
-    pub(super) fn new(traffic: Counts, now: Instant) -> Self {
-        Self { round_trips: 0, traffic, calm_since: now }
+    pub(super) fn new(expected: u32, traffic: Counts, now: Instant) -> Self {
+        Self { round_trips: 0, expected, traffic, calm_since: now }
     }
 
     /// When the held replies pass, unless there is more traffic before.
     pub(super) fn due(&self) -> Instant {
-        self.calm_since + CALM
+        self.calm_since + if self.round_trips < self.expected { CALM } else { CALM_BEYOND }
     }
 
     pub(super) fn observe(&mut self, traffic: Counts, now: Instant) {

@@ -145,11 +145,11 @@ impl Pump {
         self.connections.retain_mut(|connection| connection.move_on(&mut self.rules, ready, now));
     }
 
-    pub(super) fn start_counting(&mut self) -> io::Result<()> {
+    pub(super) fn start_counting(&mut self, expected: u32) -> io::Result<()> {
         if self.rules.lockstep.is_some() {
             return Err(io::Error::other("the proxy counts round trips already"));
         }
-        self.rules.lockstep = Some(Lockstep::new(self.counts(), now()));
+        self.rules.lockstep = Some(Lockstep::new(expected, self.counts(), now()));
         Ok(())
     }
 

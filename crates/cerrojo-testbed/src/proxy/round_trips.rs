@@ -42,7 +42,19 @@ impl Proxy {
     ///
     /// When it counts already; see [`Proxy::delay`].
     pub fn count_round_trips(&self) -> io::Result<RoundTrips<'_>> {
-        self.tell(Pump::start_counting)??;
+        self.count_round_trips_expecting(u32::MAX)
+    }
+
+    /// As [`Proxy::count_round_trips`], for an operation whose end is seen late, such as one in another process.
+    ///
+    /// Its client may go on with calls that the operation does not wait for. So each round trip beyond the `expected` ones takes half
+    /// a second, and the count can be stopped before. One that the operation does wait for still passes, and counts.
+    ///
+    /// # Errors
+    ///
+    /// When it counts already; see [`Proxy::delay`].
+    pub fn count_round_trips_expecting(&self, expected: u32) -> io::Result<RoundTrips<'_>> {
+        self.tell(move |pump| pump.start_counting(expected))??;
         Ok(RoundTrips { proxy: self })
     }
 }

@@ -1,9 +1,8 @@
 //! Stores with sessions: a program's sessions end with the program.
 
-use cerrojo_testbed::steady_round_trips;
 use rustix::process::Signal;
 
-use super::{Store, Tests, minimum_hold::behind_a_proxy};
+use super::{Store, Tests, minimum_hold::behind_a_proxy, round_trips::assert_job_starts_after};
 use crate::world::{answer, eventually};
 
 pub(crate) const TESTS: Tests = &[
@@ -41,19 +40,7 @@ fn round_trips_of_a_run(store: &dyn Store) {
     let site = store.site();
     site.world().run(&["store", "init"]).assert_code(0);
     let (path, world) = behind_a_proxy(&*site);
-    let mut names = (0..).map(|number| format!("x{number}"));
-    let steady = steady_round_trips(expected, || {
-        let name = names.next().unwrap();
-        let script = format!("touch {name}; while [ -e {name} ]; do sleep 0.02; done");
-        let counting = path.count_round_trips().unwrap();
-        let runner = world.start_script(&[&name], &script);
-        world.await_file(&name);
-        let round_trips = counting.stop().unwrap();
-        std::fs::remove_file(world.path(&name)).unwrap();
-        runner.finish().assert_code(0);
-        std::future::ready(round_trips)
-    });
-    assert_eq!(cerrojo_tests::runtime().block_on(steady), expected);
+    assert_job_starts_after(expected, &path, &world);
 }
 
 fn the_ttl_that_is_told(store: &dyn Store) {
