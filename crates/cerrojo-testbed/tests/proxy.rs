@@ -440,6 +440,13 @@ fn a_round_trip_beyond_the_expected_ones_counts_only_if_it_is_awaited() {
     };
     assert_eq!(count(2, end_late), Poll::Ready(2));
     assert_eq!(count(3, ask), Poll::Ready(3));
+    let ping_until_answered = |stream: &mut TcpStream| {
+        stream.set_nodelay(true).unwrap();
+        stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+        let ping = |_| stream.write_all(b"?").and_then(|()| stream.read_exact(&mut [0])).is_ok();
+        assert!((0..100).any(ping), "pings have kept the reply back");
+    };
+    assert_eq!(count(3, ping_until_answered), Poll::Ready(3));
 }
 
 #[test]

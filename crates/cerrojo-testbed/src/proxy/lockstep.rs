@@ -11,8 +11,8 @@ use super::pipe::Counts;
 /// request that Nagle's algorithm keeps back costs a round trip, as it does on a network.
 const CALM: Duration = Duration::from_millis(20);
 
-/// The same for a round trip beyond the expected ones. It is less than the shortest time limit of a call.
-const CALM_BEYOND: Duration = Duration::from_millis(500);
+/// How long nothing passes after the expected round trips. A client of ZooKeeper gives up its connection after 667 ms of silence.
+const PAUSE: Duration = Duration::from_millis(400);
 
 /// When the held replies pass next, and how often they have.
 #[derive(Debug)]
@@ -21,16 +21,24 @@ pub(super) struct Lockstep {
     expected: u32,
     traffic: Counts,
     calm_since: Instant,
+    paused_until: Instant,
 }
 
 impl Lockstep {
     pub(super) fn new(expected: u32, traffic: Counts, now: Instant) -> Self {
-        Self { round_trips: 0, expected, traffic, calm_since: now }
+        Self { round_trips: 0, expected, traffic, calm_since: now, paused_until: now }
     }
 
     /// When the held replies pass, unless there is more traffic before.
     pub(super) fn due(&self) -> Instant {
-        self.calm_since + if self.round_trips < self.expected { CALM } else { CALM_BEYOND }
+        self.paused_until.max(self.calm_since + CALM)
+    }
+
+    pub(super) fn count(&mut self, now: Instant) {
+        self.round_trips += 1;
+        if self.round_trips == self.expected {
+            self.paused_until = now + PAUSE;
+        }
     }
 
     pub(super) fn observe(&mut self, traffic: Counts, now: Instant) {

@@ -170,7 +170,7 @@ impl Pump {
         let Some(lockstep) = &mut self.rules.lockstep else { return };
         lockstep.observe(counts, now);
         if lockstep.due() <= now && self.connections.iter().any(Connection::awaits_round_trip) {
-            lockstep.round_trips += 1;
+            lockstep.count(now);
             self.connections.iter_mut().for_each(Connection::end_round_trip);
             // What was held leaves before a later reply can hold it again.
             self.move_all(&[]);

@@ -47,8 +47,9 @@ impl Proxy {
 
     /// As [`Proxy::count_round_trips`], for an operation whose end is seen late, such as one in another process.
     ///
-    /// Its client may go on with calls that the operation does not wait for. So each round trip beyond the `expected` ones takes half
-    /// a second, and the count can be stopped before. One that the operation does wait for still passes, and counts.
+    /// Its client may go on with calls that the operation does not wait for. So after the `expected` round trips no reply passes
+    /// for 0.4 s, and the count can be stopped meanwhile. A further one that the operation does wait for passes then, and counts. The other
+    /// calls can fill a lower count up to `expected`, so it is an upper bound.
     ///
     /// # Errors
     ///
