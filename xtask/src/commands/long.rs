@@ -52,6 +52,13 @@ const OTHER_VARIANTS: &[&str] =
     &["cerrojo-tests/postgres", "cerrojo-tests/local", "cerrojo-cli/serve_store"];
 const OTHER_STORES: &[&str] =
     &["cerrojo-tests/bucket", "cerrojo-tests/postgres", "cerrojo-tests/local"];
+const CROWDED: &[&str] = &[
+    "cerrojo-tests/postgres",
+    "cerrojo-tests/redlock",
+    "cerrojo-tests/zookeeper",
+    "cerrojo-tests/bucket",
+];
+const THOUSAND: &str = "a_thousand_";
 const FENCES: &[&str] =
     &["cerrojo-tests/fences", "cerrojo-tests/fenced_file", "cerrojo-cli/fence_proxy"];
 const SERVER: &[&str] = &["cerrojo-cli/serve", "cerrojo-cli/serve_files"];
@@ -83,6 +90,7 @@ const PARTS: &[Part] = &[
     part("faults-kubernetes", Work::Tests(KUBERNETES, &["--skip=[variants]"])),
     part("command-kubernetes", Work::Tests(&["cerrojo-cli/stores"], &["kubernetes::"])),
     part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
+    part("crowds", Work::Tests(CROWDED, &[THOUSAND, "--skip=[variants]"])),
     part("guides-buckets", Work::Tests(&["cerrojo-cli/guides"], &["bucket::"])),
     part("fences", Work::Tests(FENCES, &[])),
     part("server", Work::Tests(SERVER, &["--skip", SHELL_HOLD])),
@@ -133,9 +141,18 @@ pub(super) fn takes_over(program: &str) -> bool {
 
 /// The words in the names of the tests that `cargo xtask test` leaves to a part, each after its program.
 const LEFT_TO_PARTS: &[(&str, &str)] = &[
+    ("cerrojo-tests/postgres", "[faults]"),
+    ("cerrojo-tests/postgres", THOUSAND),
+    ("cerrojo-tests/redlock", "[faults]"),
+    ("cerrojo-tests/redlock", THOUSAND),
     ("cerrojo-tests/zookeeper", "[faults]"),
+    ("cerrojo-tests/zookeeper", THOUSAND),
+    ("cerrojo-tests/bucket", THOUSAND),
     ("cerrojo-tests/kubernetes", "[faults]"),
-    ("cerrojo-tests/kubernetes", "a_thousand_"),
+    ("cerrojo-tests/kubernetes", THOUSAND),
+    ("cerrojo-cli/stores", "kubernetes::"),
+    ("cerrojo-cli/guides", "bucket::"),
+    ("cerrojo-cli/serve_files", "outlasts_"),
     ("cerrojo-lab/torture", "a_seeded_round_breaks_no_promise"),
     ("cerrojo-cli/serve", "[crowd]"),
     (PAGE, "accessibility::"),
@@ -297,10 +314,14 @@ mod tests {
         for (program, tests) in LEFT_TO_PARTS {
             let runs = |part: &Part| match part.work {
                 Work::Tests(names, args) => {
-                    let skips_others =
-                        |arg: &str| arg.starts_with("--skip=") && !arg.contains(tests);
+                    // Most tests with a thousand are cases of the suite.
+                    let spares = |skipped: &str| {
+                        !skipped.contains(tests) && (skipped, *tests) != ("[suite]", THOUSAND)
+                    };
+                    let keeps =
+                        |arg: &str| arg.strip_prefix("--skip=").map_or(arg == *tests, spares);
                     let args = args.join("\n").replace("--skip\n", "--skip=");
-                    names.contains(program) && args.lines().all(skips_others)
+                    names.contains(program) && args.lines().all(keeps)
                 }
                 _ => false,
             };
