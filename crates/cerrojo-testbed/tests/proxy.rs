@@ -436,6 +436,7 @@ fn a_round_trip_beyond_the_expected_ones_counts_only_if_it_is_awaited() {
     };
     let end_late = |stream: &mut TcpStream| {
         stream.write_all(b"two").unwrap();
+        #[allow(clippy::disallowed_methods, reason = "the operation is to be slow")]
         std::thread::sleep(Duration::from_millis(100));
     };
     assert_eq!(count(2, end_late), Poll::Ready(2));
