@@ -276,8 +276,11 @@ fn waiters_leave_connections_for_holders_and_operators() {
     let client = Client::of(&server);
     let (grant, mut open) = (client.take("x"), Vec::new());
     let refused = || client.metric("cerrojo_server_refused_total", &[("limit", "connections")]);
-    for count in 1..=140 {
-        open.push(client.begin("acquire", &json!({"name": "x", "ttl": "10m"})));
+    let ask = || client.begin("acquire", &json!({"name": "x", "ttl": "10m"}));
+    let mut first = ask();
+    client.await_places("x", 1);
+    for count in 2..=140 {
+        open.push(ask());
         until("it waits or is refused", || {
             client.metric("cerrojo_waiters", &[]) + refused() == count
         });
@@ -294,7 +297,7 @@ fn waiters_leave_connections_for_holders_and_operators() {
     has_room(&client, &grant);
     client.release(&client.take("one attempt")).ok();
     client.release(&grant).ok();
-    open[0].answer().ok();
+    first.answer().ok();
 }
 
 // Proves: bounded-cost

@@ -112,7 +112,7 @@ impl Client {
         events
     }
 
-    /// Asks for a held lock, and returns once the request waits.
+    /// Asks for a held lock, and returns once the request waits. A later one may still overtake it: see [`Self::await_places`].
     #[track_caller]
     pub(crate) fn queue(&self, request: &str, fields: &Value) -> Connection {
         let before = self.waiting();
