@@ -146,8 +146,11 @@ fn a_retry_passes_the_waiters_of_its_own_lock() {
     let (_other, second) = beside(&server);
     let grant = client.post("acquire", &ours()).ok();
     for client in [&client, &second] {
-        let _waiter = client.queue("acquire", &json!({"name": "x", "owner": STRANGER}));
+        let waiter = client.begin("acquire", &json!({"name": "x", "owner": STRANGER}));
+        client.await_places("x", 1);
         assert_eq!(client.post("acquire", &ours()).ok()["token"], grant["token"]);
+        drop(waiter);
+        client.await_places("x", 0);
     }
 }
 
