@@ -1,16 +1,21 @@
 //! A wait as a series of short requests, and other requests that one owner sends to two servers.
 
-use std::{mem, path::Path, thread, time::Duration};
+use std::{
+    mem,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
 
-use cerrojo::OwnerId;
+use cerrojo::{OwnerId, spi::PLACE_KEPT};
 use cerrojo_testbed::{Direction, Proxy, RedisServer};
 use cerrojo_tests::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::support::{
-    Answer, Client, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in, needing,
-    serve, serve_on, test, text, until,
+    Answer, Client, Connection, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in,
+    needing, serve, serve_on, test, text, until,
 };
 
 pub(crate) fn tests() -> Vec<Trial> {
@@ -113,32 +118,20 @@ fn waiters(client: &Client, name: &str) -> Vec<Value> {
 fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
     let (name, [first, second]) = (format!("kept-{}", share.len()), pair.clients);
     let (holder, ours) = (first.take(&name), asking(&name, share));
-    let mut resume = queue(first, &ours)["resume"].clone();
-    let later = second.begin("acquire", &json!({"name": name, "ttl": "10m"}));
-    until("both wait", || {
-        resume =
-            not_yet(&first.post("acquire", &with(&ours, "resume", resume.take())))["resume"].take();
-        waiters(second, &name).len() == 2
-    });
-    let own_id = waiters(second, &name)[0]["id"].clone();
-    // Every order of two servers, with and without `resume`, for longer than any store keeps a place by itself.
-    let mut steps =
-        [(first, true), (second, true), (second, true), (second, false), (first, false)]
-            .into_iter()
-            .cycle();
-    until("it has waited for long", || {
-        let (client, resumes) = steps.next().unwrap();
-        let fields = with(&ours, "resume", if resumes { resume.take() } else { Value::Null });
-        resume = not_yet(&client.post("acquire", &fields))["resume"].take();
-        let waiters = waiters(second, &name);
-        assert!(waiters.len() == 2 && waiters[0]["id"] == own_id, "{waiters:?}");
-        waiters[0]["waited_for_ms"].as_u64().unwrap() > 8_000
-    });
-    let later = pair.keeps_order.then_some(later);
-    if later.is_none() {
+    let later_leaves = || {
         until("the later one has left", || {
-            waiters(second, &name).iter().all(|it| it["id"] == own_id)
+            waiters(second, &name).iter().all(|it| is_of(it, &ours))
         });
+    };
+    let mut later = None;
+    until("it stays first, with no slow request", || {
+        later_leaves();
+        later = stay_before_a_later_waiter(pair, &ours);
+        later.is_some()
+    });
+    let later = later.filter(|_| pair.keeps_order);
+    if later.is_none() {
+        later_leaves();
     }
     first.release(&holder).ok();
     let grant = outcome(pair, &ours).ok();
@@ -148,6 +141,42 @@ fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
     if let Some(mut later) = later {
         first.release(&later.answer().ok()).ok();
     }
+}
+
+fn is_of(waiter: &Value, fields: &Value) -> bool {
+    waiter["id"] == text(&fields["owner"])[..8]
+}
+
+/// Asks for longer than any store keeps a place by itself. Returns the later waiter's request.
+///
+/// `None`: the place was lost after a step that took longer than [`PLACE_KEPT`], as the protocol allows.
+fn stay_before_a_later_waiter(pair: Pair<'_>, ours: &Value) -> Option<Connection> {
+    let (name, [first, second]) = (text(&ours["name"]), pair.clients);
+    let (mut answered, mut slowest) = (Instant::now(), Duration::ZERO);
+    let mut resume = queue(first, ours)["resume"].clone();
+    let mut step = |(client, resumes): (&Client, bool)| {
+        let fields = with(ours, "resume", if resumes { resume.take() } else { Value::Null });
+        resume = not_yet(&client.post("acquire", &fields))["resume"].take();
+        let before = mem::replace(&mut answered, Instant::now());
+        let waiters = waiters(second, name);
+        slowest = slowest.max(before.elapsed());
+        waiters
+    };
+    let later = second.begin("acquire", &json!({"name": name, "ttl": "10m"}));
+    until("both wait", || step((first, true)).len() == 2);
+    // Every order of two servers, with and without `resume`.
+    let mut steps =
+        [(first, true), (second, true), (second, true), (second, false), (first, false)]
+            .into_iter()
+            .cycle();
+    let is_first = |waiters: &[Value]| waiters.len() == 2 && is_of(&waiters[0], ours);
+    let mut last = Vec::new();
+    until("it has waited for long", || {
+        last = step(steps.next().unwrap());
+        !is_first(&last) || last[0]["waited_for_ms"].as_u64().unwrap() > 8_000
+    });
+    assert!(is_first(&last) || slowest > PLACE_KEPT, "no step took over {slowest:?}: {last:?}");
+    is_first(&last).then_some(later)
 }
 
 fn a_writer_that_stops_asking_keeps_no_reader_out(pair: Pair<'_>) {
@@ -164,12 +193,9 @@ fn a_waiter_that_stops_asking_is_not_granted_its_ttl(pair: Pair<'_>) {
     let [first, second] = pair.clients;
     let (holder, ours) = (first.take("frozen"), asking("frozen", "exclusive"));
     queue(first, &ours);
-    let owner = &ours["owner"];
     let mut open = first.begin("acquire", &with(&ours, "answer_within", "3s"));
     let mut next = second.begin("acquire", &json!({"name": "frozen", "ttl": "10m"}));
-    until("the next one waits", || {
-        waiters(second, "frozen").iter().any(|it| it["id"] != text(owner)[..8])
-    });
+    until("the next one waits", || waiters(second, "frozen").iter().any(|it| !is_of(it, &ours)));
     second.release(&holder).ok();
     let answer = open.answer();
     // The request may have reached the store only after the release.
