@@ -14,8 +14,8 @@ use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::support::{
-    Answer, Client, Connection, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in,
-    needing, serve, serve_on, test, text, until,
+    Answer, Client, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in, needing,
+    serve, serve_on, test, text, until,
 };
 
 pub(crate) fn tests() -> Vec<Trial> {
@@ -115,25 +115,64 @@ fn waiters(client: &Client, name: &str) -> Vec<Value> {
     client.get(&format!("/v1/waiters?name={name}")).ok()["waiters"].as_array().unwrap().clone()
 }
 
+fn is_of(waiter: &Value, fields: &Value) -> bool {
+    waiter["id"] == text(&fields["owner"])[..8]
+}
+
 fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
+    until("it keeps its place", || stays_before_a_later_waiter(pair, share));
+}
+
+/// False: the place was lost just after a step that took longer than [`PLACE_KEPT`], as the protocol allows.
+fn stays_before_a_later_waiter(pair: Pair<'_>, share: &str) -> bool {
     let (name, [first, second]) = (format!("kept-{}", share.len()), pair.clients);
     let (holder, ours) = (first.take(&name), asking(&name, share));
-    let later_leaves = || {
+    let mut answered = vec![Instant::now()];
+    let mut resume = queue(first, &ours)["resume"].clone();
+    let mut step = |(client, resumes): (&Client, bool)| {
+        let fields = with(&ours, "resume", if resumes { resume.take() } else { Value::Null });
+        resume = not_yet(&client.post("acquire", &fields))["resume"].take();
+        answered.push(Instant::now());
+        waiters(second, &name)
+    };
+    let later = second.begin("acquire", &json!({"name": name, "ttl": "10m"}));
+    until("both wait", || step((first, true)).len() == 2);
+    // Every order of two servers, with and without `resume`, for longer than any store keeps a place by itself.
+    let mut steps =
+        [(first, true), (second, true), (second, true), (second, false), (first, false)]
+            .into_iter()
+            .cycle();
+    let is_first = |waiters: &[Value]| waiters.len() == 2 && is_of(&waiters[0], &ours);
+    let mut last = Vec::new();
+    until("it has waited for long", || {
+        last = step(steps.next().unwrap());
+        !is_first(&last) || last[0]["waited_for_ms"].as_u64().unwrap() > 8_000
+    });
+    // A loss can show a few steps late.
+    answered.drain(..answered.len().saturating_sub(4));
+    answered.push(Instant::now());
+    assert!(is_first(&last) || has_slow_step(&answered), "{last:?}");
+
+    let mut later = pair.keeps_order.then_some(later);
+    if later.is_none() {
         until("the later one has left", || {
             waiters(second, &name).iter().all(|it| is_of(it, &ours))
         });
-    };
-    let mut later = None;
-    until("it stays first, with no slow request", || {
-        later_leaves();
-        later = stay_before_a_later_waiter(pair, &ours);
-        later.is_some()
-    });
-    let later = later.filter(|_| pair.keeps_order);
-    if later.is_none() {
-        later_leaves();
     }
     first.release(&holder).ok();
+    let (mut clients, mut is_overtaken) = (pair.clients.iter().cycle(), false);
+    until("one of them is granted", || {
+        let answer = clients.next().unwrap().post("acquire", &ours);
+        let seen = second.look(&name);
+        answered.push(Instant::now());
+        assert!(matches!(answer.status, 200 | 202), "{answer:?}");
+        is_overtaken = seen["held"] == true && seen["owner"] != text(&ours["owner"])[..8];
+        answer.status == 200 || is_overtaken
+    });
+    assert!(!is_overtaken || has_slow_step(&answered), "the later waiter is granted first");
+    if let Some(mut later) = later.take_if(|_| is_overtaken) {
+        first.release(&later.answer().ok()).ok();
+    }
     let grant = outcome(pair, &ours).ok();
     assert_eq!(second.look(&name)["holders"].as_array().unwrap().len(), 1);
     assert_eq!(first.renew(&grant).ok()["token"], grant["token"]);
@@ -141,42 +180,12 @@ fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
     if let Some(mut later) = later {
         first.release(&later.answer().ok()).ok();
     }
+    is_first(&last) && !is_overtaken
 }
 
-fn is_of(waiter: &Value, fields: &Value) -> bool {
-    waiter["id"] == text(&fields["owner"])[..8]
-}
-
-/// Asks for longer than any store keeps a place by itself. Returns the later waiter's request.
-///
-/// `None`: the place was lost after a step that took longer than [`PLACE_KEPT`], as the protocol allows.
-fn stay_before_a_later_waiter(pair: Pair<'_>, ours: &Value) -> Option<Connection> {
-    let (name, [first, second]) = (text(&ours["name"]), pair.clients);
-    let (mut answered, mut slowest) = (Instant::now(), Duration::ZERO);
-    let mut resume = queue(first, ours)["resume"].clone();
-    let mut step = |(client, resumes): (&Client, bool)| {
-        let fields = with(ours, "resume", if resumes { resume.take() } else { Value::Null });
-        resume = not_yet(&client.post("acquire", &fields))["resume"].take();
-        let before = mem::replace(&mut answered, Instant::now());
-        let waiters = waiters(second, name);
-        slowest = slowest.max(before.elapsed());
-        waiters
-    };
-    let later = second.begin("acquire", &json!({"name": name, "ttl": "10m"}));
-    until("both wait", || step((first, true)).len() == 2);
-    // Every order of two servers, with and without `resume`.
-    let mut steps =
-        [(first, true), (second, true), (second, true), (second, false), (first, false)]
-            .into_iter()
-            .cycle();
-    let is_first = |waiters: &[Value]| waiters.len() == 2 && is_of(&waiters[0], ours);
-    let mut last = Vec::new();
-    until("it has waited for long", || {
-        last = step(steps.next().unwrap());
-        !is_first(&last) || last[0]["waited_for_ms"].as_u64().unwrap() > 8_000
-    });
-    assert!(is_first(&last) || slowest > PLACE_KEPT, "no step took over {slowest:?}: {last:?}");
-    is_first(&last).then_some(later)
+/// Compares each answer with the second next, since the server may have sent it well before it was read.
+fn has_slow_step(answered: &[Instant]) -> bool {
+    answered.windows(3).any(|steps| steps[2] - steps[0] > PLACE_KEPT)
 }
 
 fn a_writer_that_stops_asking_keeps_no_reader_out(pair: Pair<'_>) {
