@@ -123,7 +123,7 @@ fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
     until("it keeps its place", || stays_before_a_later_waiter(pair, share));
 }
 
-/// False: the place was lost just after a step that took longer than [`PLACE_KEPT`], as the protocol allows.
+/// False: the place was lost just after two steps that together took longer than [`PLACE_KEPT`], as the protocol allows.
 fn stays_before_a_later_waiter(pair: Pair<'_>, share: &str) -> bool {
     let (name, [first, second]) = (format!("kept-{}", share.len()), pair.clients);
     let (holder, ours) = (first.take(&name), asking(&name, share));
@@ -152,6 +152,7 @@ fn stays_before_a_later_waiter(pair: Pair<'_>, share: &str) -> bool {
     answered.drain(..answered.len().saturating_sub(4));
     answered.push(Instant::now());
     assert!(is_first(&last) || has_slow_step(&answered), "{last:?}");
+    answered.pop();
 
     let mut later = pair.keeps_order.then_some(later);
     if later.is_none() {
@@ -183,7 +184,7 @@ fn stays_before_a_later_waiter(pair: Pair<'_>, share: &str) -> bool {
     is_first(&last) && !is_overtaken
 }
 
-/// Compares each answer with the second next, since the server may have sent it well before it was read.
+/// Compares each answer with the one after next, since the server may have sent it well before it was read.
 fn has_slow_step(answered: &[Instant]) -> bool {
     answered.windows(3).any(|steps| steps[2] - steps[0] > PLACE_KEPT)
 }
