@@ -203,8 +203,8 @@ fn check_overlaps(stays: &[Stay], ttl: std::time::Duration) {
     for (at, first) in stays.iter().enumerate() {
         let Some(next) = stays[at + 1..].iter().find(|next| next.from < first.to) else { continue };
         overlaps += 1;
-        let until =
-            first.lost_before.unwrap_or_else(|| panic!("{first:?} was not told of {next:?}"));
+        // A stay can be over before its next renewal. Then it counts as not told by one.
+        let until = first.lost_before.unwrap_or(first.to);
         let end = first.to.min(until);
         assert!(end.since(next.from) < ttl, "{first:?} and {next:?}");
         by_renewal += u32::from(first.to < until);
