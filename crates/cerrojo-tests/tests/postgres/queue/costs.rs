@@ -203,13 +203,15 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     for function in QUEUE_FUNCTIONS {
         assert!(site.calls(function).await? >= 20, "{function}");
     }
-    let (releases, hand_overs) =
-        (site.statements("give_back").await?, site.calls("grant_next").await?);
-    assert_eq!(hand_overs, 20);
+    assert_eq!(site.calls("grant_next").await?, 20);
     // Whoever has waited for about a third of the TTL may renew at once. A release that crosses a renewal is sent again.
     let renewals = site.statements("renew").await?;
+    let crossed = renewals.min(late);
+    // Its first attempt calls the function for batches within the same statement.
+    let nested = site.calls("give_back").await?.min(crossed);
+    let releases = site.statements("give_back").await? - nested;
     assert!(
-        releases - renewals.min(late) < 25,
+        releases - crossed < 25,
         "{releases} statements for 20 hand-offs, {renewals} renewals, {late} late waiters"
     );
     Ok(())

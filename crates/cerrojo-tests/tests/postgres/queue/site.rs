@@ -106,7 +106,7 @@ impl Site {
         .await
     }
 
-    /// The calls of a function for batches, and of its twin for a request that is alone.
+    /// The calls of a function for batches, and of its twin for a request that is alone. If the twin calls the first, both count.
     pub(crate) async fn statements(&self, function: &str) -> Outcome<i64> {
         Ok(self.calls(function).await? + self.calls(&format!("{function}_one")).await?)
     }
