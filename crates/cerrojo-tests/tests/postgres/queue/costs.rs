@@ -206,13 +206,12 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     assert_eq!(site.calls("grant_next").await?, 20);
     // Whoever has waited for about a third of the TTL may renew at once. A release that crosses a renewal is sent again.
     let renewals = site.statements("renew").await?;
-    let crossed = renewals.min(late);
-    // Its first attempt calls the function for batches within the same statement.
-    let nested = site.calls("give_back").await?.min(crossed);
-    let releases = site.statements("give_back").await? - nested;
+    // Its first attempt also calls the function for batches, within the same statement.
+    let (one, batch) = (site.calls("give_back_one").await?, site.calls("give_back").await?);
+    let crossed = renewals.min(late).min(batch).min(one - 21).max(0);
     assert!(
-        releases - crossed < 25,
-        "{releases} statements for 20 hand-offs, {renewals} renewals, {late} late waiters"
+        one + batch - 2 * crossed < 25,
+        "{one} and {batch} calls for 21 releases, {renewals} renewals, {late} late waiters"
     );
     Ok(())
 }

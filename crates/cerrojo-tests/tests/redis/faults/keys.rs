@@ -203,7 +203,7 @@ fn check_overlaps(stays: &[Stay], ttl: std::time::Duration) {
     for (at, first) in stays.iter().enumerate() {
         let Some(next) = stays[at + 1..].iter().find(|next| next.from < first.to) else { continue };
         overlaps += 1;
-        // A stay can be over before its next renewal, which is due within a third of the TTL.
+        // A stay can be over before its next renewal, which is due within a third of the TTL. The rest is for a busy machine.
         let is_short = first.to.since(next.from) < ttl / 2;
         assert!(first.lost_before.is_some() || is_short, "{first:?} was not told of {next:?}");
         let until = first.lost_before.unwrap_or(first.to);
