@@ -37,6 +37,19 @@ const NEEDS: &[Need] = &[
     Need { packages: &["redis-server"], program: "redis-server", tests: "the Redis store" },
     Need { packages: &["postgresql"], program: "postgres", tests: "the PostgreSQL store" },
     Need { packages: &["pgbouncer"], program: "pgbouncer", tests: "PostgreSQL through a pool" },
+    // The package `mariadb-server` would start a service.
+    Need { packages: &["mariadb-server-core"], program: "mariadbd", tests: "the MySQL store" },
+    Need {
+        packages: &["mariadb-client-core", "mariadb-client"],
+        program: "mariadb-dump",
+        tests: "the MySQL store",
+    },
+    Need { packages: &["galera-4"], program: "libgalera_smm.so", tests: "MariaDB as a cluster" },
+    Need {
+        packages: &["libmariadb-java"],
+        program: "mariadb-java-client.jar",
+        tests: "a JDBC client beside ours",
+    },
     Need { packages: &["etcd-server"], program: "etcd", tests: "the etcd store" },
     Need { packages: &["etcd-client"], program: "etcdctl", tests: "etcdctl beside ours" },
     Need { packages: &["zookeeper"], program: "zkServer.sh", tests: "the ZooKeeper store" },
@@ -82,8 +95,9 @@ const FOR_WINE: &[Need] = &[
 /// Where Debian has a folder for each version of PostgreSQL, with programs that are on nobody's `PATH`.
 const POSTGRESQL: &str = "/usr/lib/postgresql";
 
-/// Where Debian has servers and Java's libraries: on the `PATH` of root only, or on nobody's.
-const FOLDERS: [&str; 3] = ["/usr/sbin", "/usr/share/zookeeper/bin", "/usr/share/java"];
+/// Where Debian has servers and libraries: on the `PATH` of root only, or on nobody's.
+const FOLDERS: [&str; 4] =
+    ["/usr/sbin", "/usr/share/zookeeper/bin", "/usr/share/java", "/usr/lib/galera"];
 
 /// Installs what is missing where that is possible: as root on Debian. Elsewhere says how.
 pub(crate) fn install() -> Outcome {

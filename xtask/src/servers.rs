@@ -23,9 +23,9 @@ struct Server {
     tests: &'static [&'static str],
 }
 
-/// Where a server comes from, and the name of its package there.
+/// Where a server comes from, and the names of its packages there.
 enum Origin {
-    CondaForge(&'static str),
+    CondaForge(&'static [&'static str]),
     /// Only the newest version is to be had there.
     DebianUnstable(&'static str),
 }
@@ -33,21 +33,27 @@ enum Origin {
 const SERVERS: &[Server] = &[
     Server {
         name: "redis",
-        origin: Origin::CondaForge("redis-server"),
+        origin: Origin::CondaForge(&["redis-server"]),
         versions: &["6.2.6", "7.2.11", "7.4.7", "8.6.2", "8.8.0"],
         tests: &["redis", "redlock"],
     },
     Server {
         name: "valkey",
-        origin: Origin::CondaForge("valkey-server"),
+        origin: Origin::CondaForge(&["valkey-server"]),
         versions: &["9.0.3", "9.1.0"],
         tests: &["redis", "redlock"],
     },
     Server {
         name: "postgres",
-        origin: Origin::CondaForge("postgresql"),
+        origin: Origin::CondaForge(&["postgresql"]),
         versions: &["13.23", "14.23", "16.14", "17.10", "18.6"],
         tests: &["postgres"],
+    },
+    Server {
+        name: "mysql",
+        origin: Origin::CondaForge(&["mysql-server", "mysql-client"]),
+        versions: &["8.4.2", "9.6.0"],
+        tests: &["mysql"],
     },
     Server {
         name: "etcd",
@@ -116,8 +122,9 @@ impl Server {
         }
         files::clear(&folder)?;
         match self.origin {
-            Origin::CondaForge(package) => {
-                conda::create(&folder, &[&format!("{package}={version}")])?;
+            Origin::CondaForge(packages) => {
+                let pinned = Vec::from_iter(packages.iter().map(|it| format!("{it}={version}")));
+                conda::create(&folder, &Vec::from_iter(pinned.iter().map(String::as_str)))?;
             }
             Origin::DebianUnstable(package) => unstable(package, &folder)?,
         }

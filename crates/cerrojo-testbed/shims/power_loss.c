@@ -110,7 +110,8 @@ static void write_all(int to, const char *bytes, ssize_t count)
  */
 static void copy_bytes(int fd, int to)
 {
-    static __thread char bytes[1 << 16];
+    /* The lock on the copies guards it. A thread-local one would not fit into the small stacks that MariaDB asks for. */
+    static char bytes[1 << 16];
     int from = fd;
     if ((fcntl(fd, F_GETFL) & O_ACCMODE) == O_WRONLY) {
         char link[64];

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::sweeper::temporary_folder;
 
-/// A copy of the data of Redis, etcd or ZooKeeper, removed when dropped. It can be restored any number of times.
+/// A copy of the data of Redis, MySQL, etcd or ZooKeeper, removed when dropped. It can be restored any number of times.
 #[derive(Debug)]
 pub struct Backup(TempDir);
 

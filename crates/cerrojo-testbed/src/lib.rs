@@ -13,6 +13,8 @@
 //! | [`RedisCluster`] | three masters of that kind that share the slots |
 //! | [`PostgresServer`] | a private PostgreSQL: frozen, killed, restarted, replicated, promoted and restored, with TLS or a wrong clock |
 //! | [`PgBouncer`] | a pool of connections in front of it |
+//! | [`MySqlServer`] | a private MariaDB or MySQL: frozen, killed, restarted, replicated, promoted and restored, with TLS, a wrong clock or a power loss |
+//! | [`GaleraCluster`] | three MariaDB servers of that kind that all take writes |
 //! | [`ZooKeeperServer`] | a private ZooKeeper: frozen, killed, restarted with and without its data, with TLS or a wrong clock |
 //! | [`ZooKeeperEnsemble`] | three servers of that kind that elect a leader: cut off from each other, restored |
 //! | [`EtcdServer`] | a private `etcd`: frozen, killed, restarted, with TLS and users |
@@ -43,6 +45,7 @@ mod etcd;
 mod http;
 mod kubernetes;
 mod links;
+mod mysql;
 mod need;
 mod nginx;
 mod port;
@@ -66,6 +69,7 @@ pub use kubernetes::{
     KubeBuilder, KubeCluster, KubePod, KubeScheduler, KubeSchedulerBuilder, KubeUser,
 };
 pub use links::Traffic;
+pub use mysql::{GaleraCluster, MySqlBuilder, MySqlServer};
 pub use need::{Need, need, need_namespaces};
 pub use nginx::Nginx;
 pub use port::Port;

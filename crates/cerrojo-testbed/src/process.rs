@@ -4,7 +4,7 @@ use std::{
     ffi::OsStr,
     io::{self, BufRead, BufReader, Write},
     os::fd::OwnedFd,
-    process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio},
+    process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Output, Stdio},
     sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel},
     time::Duration,
 };
@@ -201,6 +201,16 @@ impl Drop for Process {
         drop(self.child.kill());
         drop(self.wait(KILL_LIMIT));
     }
+}
+
+/// Runs a program to its end.
+pub(crate) fn run(command: &mut Command) -> io::Result<()> {
+    let Output { status, stdout, stderr } = command.output()?;
+    if status.success() {
+        return Ok(());
+    }
+    let said = [stdout, stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
+    Err(io::Error::other(format!("{}: {status}\n{said}", command.get_program().display())))
 }
 
 /// Whether the process behind a pidfd, a child or not, ends within `limit`.

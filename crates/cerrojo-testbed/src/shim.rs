@@ -182,13 +182,24 @@ pub struct ClockSkew {
 }
 
 impl ClockSkew {
+    const SOURCE: &str = include_str!("../shims/clock_skew.c");
+
     /// A clock that is right so far.
     ///
     /// # Errors
     ///
     /// When `cc` is missing or fails.
     pub fn new() -> io::Result<Self> {
-        let shim = Shim::compile(include_str!("../shims/clock_skew.c"))?;
+        Self::compile(Self::SOURCE)
+    }
+
+    /// As [`ClockSkew::new`], and a wait on a condition variable keeps its length although its deadline is by the wrong clock.
+    pub(crate) fn with_timed_waits() -> io::Result<Self> {
+        Self::compile(&[Self::SOURCE, include_str!("../shims/timed_waits.c")].concat())
+    }
+
+    fn compile(source: &str) -> io::Result<Self> {
+        let shim = Shim::compile(source)?;
         let skew = File::create(shim.path("skew"))?;
         skew.write_all_at(&[0; 16], 0)?;
         Ok(Self { shim, skew })

@@ -53,6 +53,28 @@ pub(crate) fn temporary_folder_in(place: &Path, prefix: &str) -> io::Result<Temp
     Ok(folder)
 }
 
+/// A folder for a static, which is never dropped. It is removed when this process has ended, however it ends, also without
+/// [`sweep_at_exit`].
+#[derive(Debug)]
+pub(crate) struct LastingFolder {
+    folder: TempDir,
+    _sweeper: Child,
+}
+
+impl LastingFolder {
+    pub(crate) fn of(folder: TempDir) -> io::Result<Self> {
+        let mut sweeper = Command::new("sh");
+        sweeper.args(["-c", "cat; rm -rf -- \"$1\"", "testbed-sweeper"]).arg(folder.path());
+        sweeper.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        // Not ended by the Ctrl-C that ends us.
+        Ok(Self { folder, _sweeper: sweeper.process_group(0).spawn()? })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.folder.path()
+    }
+}
+
 /// Where there is a sweeper, a server gets a process group of its own. A signal to our group would end PostgreSQL's first
 /// process, and hide its frozen children from the sweeper.
 pub(crate) fn shield(server: &mut Command) -> &mut Command {

@@ -12,8 +12,9 @@ use super::{
     account,
     psql::{APP, Psql, TESTBED},
     server::PostgresServer,
-    template::{Medium, run},
+    template::Medium,
 };
+use crate::process::run;
 
 /// A backup has all the WAL that it needs, so nothing comes from an archive.
 const TO_THE_END_OF_THE_BACKUP: [&str; 4] = [

@@ -3,9 +3,8 @@
 use std::{
     fs::{self, File},
     io::{self, Read},
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Child, Command, Output, Stdio},
+    process::Command,
     sync::OnceLock,
 };
 
@@ -15,16 +14,16 @@ use super::{
     account,
     psql::{APP, TESTBED},
 };
+use crate::{process::run, sweeper::LastingFolder};
 
 /// The name of the cluster's folder within the template's folder.
 const DATA: &str = "template";
 
-/// A cluster that has never run, its superuser's password, and who removes its folder.
+/// A cluster that has never run, and its superuser's password.
 #[derive(Debug)]
 pub(super) struct Template {
-    folder: PathBuf,
+    folder: LastingFolder,
     password: String,
-    _sweeper: Child,
 }
 
 impl Template {
@@ -40,35 +39,24 @@ impl Template {
         made.as_ref().map_err(|error| io::Error::other(error.clone()))
     }
 
-    /// A folder for one more server.
+    /// A folder for one more server, within the template's. A server whose folder is gone ends by itself within a minute.
     pub(super) fn server_folder(&self) -> io::Result<TempDir> {
-        account::folder(&self.folder, "server-")
+        account::folder(self.folder.path(), "server-")
     }
 
     /// Copies the template to `data`, which must not exist yet, and returns the password of `postgres`.
     pub(super) fn copy(&self, data: &Path) -> io::Result<&str> {
-        run(Command::new("cp").arg("-a").arg(self.folder.join(DATA)).arg(data))?;
+        run(Command::new("cp").arg("-a").arg(self.folder.path().join(DATA)).arg(data))?;
         Ok(&self.password)
     }
 
     fn make(medium: Medium) -> io::Result<Self> {
-        let folder = account::folder(&medium.place(), "testbed-postgres-")?;
-        let (_sweeper, password) = (sweeper(folder.path())?, password()?);
+        let folder = LastingFolder::of(account::folder(&medium.place(), "testbed-postgres-")?)?;
+        let password = password()?;
         initialize(folder.path(), &password)?;
         populate(folder.path())?;
-        // From here on, the sweeper removes the folder.
-        Ok(Self { folder: folder.keep(), password, _sweeper })
+        Ok(Self { folder, password })
     }
-}
-
-/// Removes the folder when this process has ended, however it ends: what is static is never dropped. A server whose
-/// folder is gone ends by itself within a minute.
-fn sweeper(folder: &Path) -> io::Result<Child> {
-    let mut sweeper = Command::new("sh");
-    sweeper.args(["-c", "cat; rm -rf -- \"$1\"", "testbed-sweeper"]).arg(folder);
-    sweeper.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    // Not ended by the Ctrl-C that ends us.
-    sweeper.process_group(0).spawn()
 }
 
 fn initialize(folder: &Path, password: &str) -> io::Result<()> {
@@ -88,16 +76,6 @@ fn populate(folder: &Path) -> io::Result<()> {
     let mut postgres = account::command(&account::program("postgres")?)?;
     postgres.args(["--single", "-F", "-D"]).arg(folder.join(DATA)).arg("postgres");
     run(postgres.stdin(File::open(script)?))
-}
-
-/// Runs a program to its end.
-pub(super) fn run(command: &mut Command) -> io::Result<()> {
-    let Output { status, stdout, stderr } = command.output()?;
-    if status.success() {
-        return Ok(());
-    }
-    let said = [stdout, stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    Err(io::Error::other(format!("{}: {status}\n{said}", command.get_program().display())))
 }
 
 fn password() -> io::Result<String> {
