@@ -78,7 +78,8 @@ fn statements() -> Result<(), Failed> {
     assert_eq!(server.sql("SELECT VERSION()")?.contains("MariaDB"), server.is_mariadb());
     let defaults = "SELECT @@innodb_flush_log_at_trx_commit, @@log_bin, @@max_connections";
     assert_eq!(server.sql(defaults)?, "1\t0\t2000");
-    assert_eq!(server.sql("SELECT @@character_set_database")?, "utf8mb4");
+    let character_sets = "SELECT @@character_set_server, @@character_set_database";
+    assert_eq!(server.sql(character_sets)?, "utf8mb4\tutf8mb4");
     assert_fails(server.replica(), "without binary_log");
     Ok(())
 }

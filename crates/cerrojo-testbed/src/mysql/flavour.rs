@@ -37,7 +37,7 @@ const ORACLE_OPTIONS: [&str; 5] = [
     "--auto-generate-certs=OFF",
 ];
 
-const ORACLE_SCRIPT: &str = "CREATE DATABASE app;
+const ORACLE_SCRIPT: &str = "CREATE DATABASE app CHARACTER SET utf8mb4;
 CREATE USER root@'127.0.0.1';
 GRANT ALL ON *.* TO root@'127.0.0.1' WITH GRANT OPTION;
 ";
