@@ -202,7 +202,8 @@ static void keep_renamed(int fd, const char *name)
         return;
     for (struct dirent *entry; (entry = readdir(listing));) {
         char *mark = strrchr(entry->d_name, '#');
-        if (!mark)
+        /* A folder is no note, even if its name has the mark, as MySQL's "#innodb_redo" does. */
+        if (!mark || entry->d_type == DT_DIR)
             continue;
         format(from, "%s/%s", noted, entry->d_name);
         unsigned long inode = strtoul(mark + 1, NULL, 10);

@@ -124,6 +124,9 @@ fn restarted() -> Result<(), Failed> {
 fn power_loss() -> Result<(), Failed> {
     let server = MySqlServer::builder().power_loss().start()?;
     server.sql(TABLE)?;
+    // This fills several files of MySQL's redo log, which it renames as it goes.
+    server
+        .sql("CREATE TABLE large (b LONGBLOB); INSERT INTO large VALUES (REPEAT('x', 2000000))")?;
     // InnoDB also syncs in the background, so a single commit may survive by chance.
     let mut has_lost = false;
     for round in 2..7 {
@@ -141,6 +144,7 @@ fn power_loss() -> Result<(), Failed> {
         assert_eq!(left, "0");
     }
     assert!(has_lost);
+    assert_eq!(server.sql("SELECT LENGTH(b) FROM large")?, "2000000");
     Ok(())
 }
 

@@ -104,6 +104,16 @@ fn a_rename_between_folders_lasts_at_each_end_once_that_folder_is_synced() {
 }
 
 #[test]
+fn a_rename_lasts_in_a_folder_whose_name_has_a_hash_sign() {
+    let folder = tempfile::tempdir().unwrap();
+    let (power, at) = (PowerLoss::new(folder.path()).unwrap(), folder.path());
+    let script = "mkdir ./#sub; cd ./#sub; printf x | dd of=a conv=fsync status=none; mv a b; sync .; sync ..";
+    run(power.apply(&mut sh(script, at)));
+    power.restore().unwrap();
+    assert_eq!((read(at, "#sub/a"), read(at, "#sub/b").as_deref()), (None, Some("x")));
+}
+
+#[test]
 fn a_folder_that_was_emptied_stays_empty_once_its_copies_are_forgotten() {
     let folder = tempfile::tempdir().unwrap();
     let (power, at) = (PowerLoss::new(folder.path()).unwrap(), folder.path());
