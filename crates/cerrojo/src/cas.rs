@@ -10,7 +10,7 @@
 //! In the source, `cas/change.rs` has the rules of a write, `cas/slot.rs` says when a lease ends, `cas/queue.rs` how
 //! waiters take turns, and `cas/format.rs` describes the stored text.
 #![cfg_attr(
-    not(all(feature = "kubernetes", feature = "object-store")),
+    not(all(feature = "kubernetes", feature = "mysql", feature = "object-store")),
     allow(dead_code, unused_imports, unused_macros, reason = "each store uses only a part")
 )]
 
@@ -31,11 +31,11 @@ mod store;
 mod tests;
 mod waiting;
 
-pub(crate) use self::store::read_id;
 pub use self::{
     backend::Engine,
     lease::EngineLease,
-    records::{Content, Key, Kind, Listed, Look, Page, Records},
+    records::{Content, Key, Kind, Listed, Look, Page, Place, Records},
     settings::Settings,
 };
+pub(crate) use self::{records::Grant, store::read_id};
 pub use crate::net::request::{Answer, Cause, RequestError};

@@ -71,6 +71,10 @@ impl<R: Records> Engine<R> {
         self.store.id
     }
 
+    pub(crate) fn records(&self) -> &R {
+        &self.store.records
+    }
+
     pub(crate) fn url(&self) -> &str {
         &self.store.settings.url
     }

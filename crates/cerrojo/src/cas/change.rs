@@ -16,8 +16,8 @@ use std::time::Duration;
 use super::{
     draft::{Decision, Draft},
     format::{Holder, Record},
-    records::{Content, Key, Kind, Records},
-    slot::{Known, Sighting, Slot},
+    records::{Content, Grant, Key, Kind, Records},
+    slot::{Known, Sighting, Slot, View},
     store::{Lane, Store},
 };
 use crate::{
@@ -31,6 +31,10 @@ use crate::{
 
 /// How long a holder waits for another call on its name. Then it goes on without the version that the client remembers.
 const HOLDERS_WAIT: Duration = Duration::from_secs(1);
+
+/// If the store keeps a holder in because of its open transaction, leases that have ended count as held for this much longer.
+/// Meanwhile requests are refused or join the queue, and the other holders renew.
+const GUARDED_FOR: Duration = Duration::from_millis(500);
 
 /// How a call may use what its client knows already.
 #[derive(Clone, Copy)]
@@ -99,6 +103,7 @@ struct Change<'a, R: Records, T> {
     attempts: Vec<Attempt<T>>,
     /// The record must be read before the next decision, as after a write.
     must_look: bool,
+    has_looked: bool,
     may_have_written: bool,
     /// Why the last write was refused, if it was.
     refusal: Option<Cause>,
@@ -135,6 +140,7 @@ impl<R: Records> Store<R> {
             patience,
             attempts,
             must_look: false,
+            has_looked: false,
             may_have_written: false,
             refusal: None,
         };
@@ -164,7 +170,7 @@ impl<R: Records, T> Change<'_, R, T> {
             known.asked_at.is_some_and(|at| Instant::now().since(at) < self.call.guess_within);
         if self.must_look || !(may_guess || is_fresh(known)) {
             self.patience.bound(self.store.look(self.name, known)).await?;
-            self.must_look = false;
+            (self.must_look, self.has_looked) = (false, true);
             if let Some(changed) =
                 known.view.record.as_ref().and_then(|record| own_write(&mut self.attempts, record))
             {
@@ -196,13 +202,20 @@ impl<R: Records, T> Change<'_, R, T> {
         known.version.is_none() && !self.store.settings.has_tokens_by_time
     }
 
+    /// Whether the write has a new token, and the floor of that token is too old.
+    fn needs_new_floor(&self, view: &View, content: &Content) -> bool {
+        let is_old = |at| Instant::now().since(at) >= self.store.settings.floor_lasts;
+        let is_new = |new: &Grant| content.left.iter().all(|old| old.token != new.token);
+        content.entered.iter().any(is_new) && view.floor_seen_at.is_some_and(is_old)
+    }
+
     /// The next look has a floor. A free record grants nothing, so this write may arrive late, even after a deletion. A grant
     /// that created the record could then repeat a token.
     async fn create_free(&mut self) -> Answer<()> {
         self.patience.bound(self.store.confirm()).await?;
         let (key, free) = (Key::Of(Kind::Lock, self.name), Record::new(self.store.id));
         self.must_look = true;
-        let content = Content::of_lock(self.name, &free);
+        let content = Content::of_lock(self.name, None, &free);
         self.patience.bound(self.store.records.write(key, &content, None)).await.map(drop)
     }
 
@@ -219,7 +232,12 @@ impl<R: Records, T> Change<'_, R, T> {
             let time = self.patience.bound(self.store.confirm()).await?;
             record.holders.iter_mut().for_each(|holder| holder.since = time);
         }
-        let (key, content) = (Key::Of(Kind::Lock, self.name), Content::of_lock(self.name, &record));
+        let key = Key::Of(Kind::Lock, self.name);
+        let content = Content::of_lock(self.name, known.view.record.as_ref(), &record);
+        if !self.has_looked && self.needs_new_floor(&known.view, &content) {
+            self.must_look = true;
+            return Ok(None);
+        }
         // The flag is set before the write, since this future may be dropped.
         let was_under_way = std::mem::replace(&mut known.view.has_write_under_way, true);
         let sent = Instant::now();
@@ -233,6 +251,9 @@ impl<R: Records, T> Change<'_, R, T> {
             known.view.has_write_under_way = was_under_way || error.is_unclear();
             self.may_have_written |= error.is_unclear();
             self.refusal = Some(error.cause);
+            if error.is_guarded {
+                known.view.watch.prolong(GUARDED_FOR);
+            }
             // Refused or never sent: a look would fail in the same way.
             self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
         })?;
@@ -247,7 +268,7 @@ impl<R: Records, T> Change<'_, R, T> {
             is_full: self.store.settings.is_full(&content.text),
             ..Sighting::after(sent)
         };
-        known.learn(Some((record, version)), sighting);
+        known.learn(Some(record), Some(version), sighting);
         Ok(changed)
     }
 

@@ -2,8 +2,8 @@
 
 use std::{fmt, num::NonZeroU64, time::Duration};
 
-use super::format::{Foreign, Record, Term};
-use crate::{HolderInfo, LockName, net::request::Answer};
+use super::format::{Foreign, Holder, Record, Term};
+use crate::{HolderInfo, LockName, Share, clock::Instant, net::request::Answer};
 
 /// A store that keeps texts under keys, and replaces one only if it is as it was read.
 ///
@@ -28,7 +28,8 @@ pub trait Records: Send + Sync + 'static {
     /// When the store could not be asked.
     fn read(&self, key: Key<'_>) -> impl Future<Output = Answer<Look<Self::Version>>> + Send;
 
-    /// Replaces the version `old` with `new`. If `old` is `None`, it creates the record unless there is one.
+    /// Replaces the version `old` with `new`. If `old` is `None`, it creates the record unless there is one. `old` may also be
+    /// the version of a [missing record](Look::missing).
     ///
     /// # Errors
     ///
@@ -66,6 +67,7 @@ pub trait Records: Send + Sync + 'static {
         &self,
         _name: &LockName,
         _seen: &Self::Version,
+        _place: Place,
     ) -> impl Future<Output = Option<Look<Self::Version>>> + Send {
         std::future::pending()
     }
@@ -87,6 +89,16 @@ pub trait Records: Send + Sync + 'static {
     fn now_secs(&self) -> impl Future<Output = Answer<Option<u64>>> + Send {
         std::future::ready(Ok(None))
     }
+}
+
+/// Where a waiter stands. A store that finds [changes](Records::changed) by polling can look more often for those whose turn is near.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug)]
+pub struct Place {
+    /// How many waiters are before it.
+    pub ahead: usize,
+    /// When it has come, or has last moved up.
+    pub since: Instant,
 }
 
 /// Names one record.
@@ -111,6 +123,7 @@ pub enum Kind {
 #[must_use]
 pub struct Look<V> {
     pub(super) found: Option<(String, V)>,
+    pub(super) missing: Option<V>,
     pub(super) written_secs: Option<u64>,
     pub(super) now_secs: Option<u64>,
     pub(super) floor: Option<NonZeroU64>,
@@ -120,7 +133,16 @@ pub struct Look<V> {
 impl<V> Look<V> {
     /// The record's text and version, or `None` if it is missing.
     pub fn new(found: Option<(String, V)>) -> Self {
-        Self { found, written_secs: None, now_secs: None, floor: None, foreign: None }
+        let (missing, written_secs, now_secs, floor, foreign) = Default::default();
+        Self { found, missing, written_secs, now_secs, floor, foreign }
+    }
+
+    /// A missing record that has a version and a floor. A new lock is then granted with two requests instead of five.
+    ///
+    /// A write on this version must fail if the record has been created since, even if it was deleted again. It must also fail if
+    /// the store has been removed or replaced.
+    pub fn missing(version: V, floor: NonZeroU64) -> Self {
+        Self { missing: Some(version), ..Self::new(None).with_floor(floor) }
     }
 
     /// Adds the least token of the lock's next grant. A look at a lock must have one, unless the record is missing.
@@ -165,20 +187,45 @@ pub struct Content {
     pub ttl: Duration,
     /// Whether it has waiters. Only then does anybody wait for it to be [changed](Records::changed).
     pub has_waiters: bool,
+    /// The grants that the old version did not have.
+    pub(crate) entered: Vec<Grant>,
+    /// The grants that only the old version had. After a downgrade, the token is in both lists.
+    pub(crate) left: Vec<Grant>,
+}
+
+/// What one holder has, for a store that guards transactions.
+#[derive(Clone, Copy)]
+pub(crate) struct Grant {
+    pub(crate) token: NonZeroU64,
+    pub(crate) share: Share,
+    pub(crate) ttl: Duration,
+}
+
+/// The grants of `record` that `other` does not have.
+fn grants_only_in(record: Option<&Record>, other: Option<&Record>) -> Vec<Grant> {
+    let [own, others] = [record, other].map(|record| record.map_or(&[][..], |it| &it.holders));
+    let is_in_both =
+        |one: &Holder| others.iter().any(|it| (it.token, it.share) == (one.token, one.share));
+    let grant =
+        |one: &Holder| Some(Grant { token: one.token?, share: one.share, ttl: one.term.ttl() });
+    own.iter().filter(|one| !is_in_both(one)).filter_map(grant).collect()
 }
 
 impl Content {
     pub(super) fn of(text: String) -> Self {
-        Self { text, holder: None, holders: 0, ttl: Duration::ZERO, has_waiters: false }
+        let (holder, holders, ttl, has_waiters, entered, left) = Default::default();
+        Self { text, holder, holders, ttl, has_waiters, entered, left }
     }
 
-    pub(super) fn of_lock(name: &LockName, record: &Record) -> Self {
+    pub(super) fn of_lock(name: &LockName, old: Option<&Record>, record: &Record) -> Self {
         Self {
             text: record.to_text(),
             holder: record.holders.first().map(|holder| holder.info(name)),
             holders: record.holders.len(),
             ttl: record.terms().map(Term::ttl).max().unwrap_or_default(),
             has_waiters: !record.waiters.is_empty(),
+            entered: grants_only_in(Some(record), old),
+            left: grants_only_in(old, Some(record)),
         }
     }
 }

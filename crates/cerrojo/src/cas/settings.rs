@@ -33,6 +33,9 @@ pub struct Settings {
     /// For how long a lock must have been free before a prune deletes its record. Default: a day. A floor from a clock
     /// would have to go back as far to repeat a token.
     pub prune_after: Duration,
+    /// A grant takes its floor from a look that is younger than this, or that the same call has made. With floors from a clock, a
+    /// short time keeps tokens rising when the store loses its last writes. Default: no limit.
+    pub floor_lasts: Duration,
     /// Makes of an owner id what the records have in its place. If others can read them, return a hash, but keep the first four
     /// bytes, which are shown. All clients of a store must agree on it. Default: the id itself.
     pub stored_owner: fn(OwnerId) -> OwnerId,
@@ -58,6 +61,7 @@ impl Settings {
             clock_margin: Some(Duration::from_secs(10)),
             call_limit: CALL_LIMIT,
             prune_after: DAY,
+            floor_lasts: Duration::MAX,
             stored_owner: std::convert::identity,
             foreign_turn: None,
             has_tokens_by_time: false,
@@ -66,7 +70,7 @@ impl Settings {
     }
 
     /// Takes the options `poll_ms`, `clock_margin_ms` and `call_limit_ms` from a URL.
-    #[cfg(any(feature = "kubernetes", feature = "object-store"))]
+    #[cfg(any(feature = "kubernetes", feature = "mysql", feature = "object-store"))]
     pub(crate) fn take_options(
         &mut self,
         options: &mut crate::net::url::UrlOptions,

@@ -27,7 +27,7 @@ pub(super) struct Slot<V> {
 }
 
 pub(super) struct Known<V> {
-    /// The version of the view's record.
+    /// The version of the view's record. In some stores, a missing record has one too.
     pub(super) version: Option<V>,
     /// Just before the request left that showed this version. `None`: nothing is known.
     pub(super) asked_at: Option<Instant>,
@@ -49,6 +49,8 @@ pub(super) struct View {
     pub(super) margin: Duration,
     /// The least token of the next grant, by the last look.
     pub(super) floor: Option<NonZeroU64>,
+    /// When that look was answered.
+    pub(super) floor_seen_at: Option<Instant>,
     /// The store's time at the last look, and ours.
     pub(super) store_time: Option<(u64, Instant)>,
     /// A write on this version, or on any if nothing is known, has had no clear answer, and may still arrive.
@@ -75,8 +77,7 @@ impl<V> Default for Known<V> {
 }
 
 impl<V: PartialEq> Known<V> {
-    pub(super) fn learn(&mut self, current: Option<(Record, V)>, sighting: Sighting) {
-        let (record, version) = current.unzip();
+    pub(super) fn learn(&mut self, record: Option<Record>, version: Option<V>, sighting: Sighting) {
         self.view.has_write_under_way &= self.version == version || self.asked_at.is_none();
         self.view.number += u64::from(self.version != version);
         (self.view.written_secs, self.view.is_full) = (sighting.written_secs, sighting.is_full);
@@ -183,6 +184,12 @@ impl Watch {
             record.waiters.iter().map(|it| end(&self.ends_of_waiters, &it.term, sighting.time));
         (self.ends, self.ends_of_waiters) = (of_holders.collect(), of_waiters.collect());
         self.last_seen_at = Some(sighting.answered_at);
+    }
+
+    /// Lets the holders' terms last at least this much longer.
+    pub(super) fn prolong(&mut self, time: Duration) {
+        let least = Instant::now() + time;
+        self.ends.values_mut().for_each(|end| *end = least.max(*end));
     }
 
     /// Whether the store's time would make a difference to [`Watch::see`].

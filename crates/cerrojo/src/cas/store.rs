@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     format::{Marker, Record},
-    records::{Content, Key, Kind, Look, Records},
+    records::{Content, Key, Kind, Look, Place, Records},
     settings::Settings,
     slot::{Known, Sighting, Slot, Slots},
 };
@@ -125,18 +125,26 @@ impl<R: Records> Store<R> {
         };
         known.view.store_time = secs.map(|secs| (secs, Instant::now())).or(known.view.store_time);
         (known.view.floor, known.view.margin) = (look.floor, margin.unwrap_or_default());
-        known.learn(record.zip(look.found.map(|(_, version)| version)), sighting);
+        known.view.floor_seen_at = Some(sighting.answered_at);
+        known.learn(record, look.found.map(|(_, version)| version).or(look.missing), sighting);
         Ok(())
     }
 
     /// Waits for a version after the one with this [number](super::slot::View::number). False: only a look can tell if there is one.
-    pub(super) async fn next_version(&self, slot: &Slot<R::Version>, seen: u64) -> bool {
+    pub(super) async fn next_version(
+        &self,
+        slot: &Slot<R::Version>,
+        seen: u64,
+        place: Place,
+    ) -> bool {
         let version = match &*slot.known.lock().await {
             known if known.view.number != seen => return true,
             known => known.version.clone(),
         };
         let Some(version) = version else { return std::future::pending().await };
-        let Some(look) = self.records.changed(&slot.name, &version).await else { return false };
+        let Some(look) = self.records.changed(&slot.name, &version, place).await else {
+            return false;
+        };
         let mut known = slot.known.lock().await;
         let Some(asked_at) = known.asked_at else { return false };
         // The new version came after the known one, so it was current after that was asked for.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle};
 
 use super::{
-    Answer, Cause, Content, Engine, EngineLease, Key, Kind, Listed, Look, Page, Records,
+    Answer, Cause, Content, Engine, EngineLease, Key, Kind, Listed, Look, Page, Place, Records,
     RequestError, Settings,
 };
 use crate::{
@@ -77,7 +77,7 @@ impl Records for Table {
         Ok(Page { listed: Vec::from_iter(has_lock.then(|| Listed::new(name()))), is_last: true })
     }
 
-    async fn changed(&self, name: &LockName, seen: &u64) -> Option<Look<u64>> {
+    async fn changed(&self, name: &LockName, seen: &u64, _: Place) -> Option<Look<u64>> {
         let has_changed = |state: &State| {
             !state.is_bucket && state.rows.get(&false).is_some_and(|row| row.1 > *seen)
         };

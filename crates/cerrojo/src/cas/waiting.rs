@@ -7,7 +7,7 @@ use super::{
     draft::{Blocked, Decision, Draft, Stay, Turn},
     lease::EngineLease,
     queue::Asker,
-    records::Records,
+    records::{Place, Records},
     slot::Slot,
     store::Store,
 };
@@ -40,7 +40,7 @@ pub(super) async fn acquire<R: Records>(
         request,
         asker,
         pause: Duration::ZERO,
-        place: usize::MAX,
+        place: Place { ahead: usize::MAX, since: Instant::now() },
         joins: Backoff::default(),
         joins_from: Instant::now(),
         token: None,
@@ -98,8 +98,8 @@ struct Waiter<'a, R: Records> {
     asker: Asker,
     /// The last pause between two looks.
     pause: Duration,
-    /// How many waiters were before it at the last look.
-    place: usize,
+    /// Where it stood at the last look.
+    place: Place,
     joins: Backoff,
     joins_from: Instant,
     /// The token of the latest grant at the last look.
@@ -133,8 +133,8 @@ impl<R: Records> Waiter<'_, R> {
     async fn wait(&mut self, blocked: &Blocked, freed: impl Future<Output = ()>) -> Call {
         // A look that another waiter of this client makes from now on serves this one too.
         let (now, settings) = (Instant::now(), &self.store.settings);
-        if std::mem::replace(&mut self.place, blocked.place) > blocked.place {
-            self.pause = Duration::ZERO;
+        if std::mem::replace(&mut self.place.ahead, blocked.place) > blocked.place {
+            (self.pause, self.place.since) = (Duration::ZERO, now);
         }
         self.pause =
             next_pause(self.pause, settings.longest_pause(self.request.ttl(), blocked.ttl));
@@ -144,7 +144,7 @@ impl<R: Records> Waiter<'_, R> {
         let is_pushed = async {
             tokio::select! {
                 () = freed => false,
-                is_known = self.store.next_version(self.slot, blocked.seen) => is_known,
+                is_known = self.store.next_version(self.slot, blocked.seen, self.place) => is_known,
             }
         };
         match self.request.while_queued(clock::until(due, is_pushed)).await {

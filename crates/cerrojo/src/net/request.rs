@@ -42,6 +42,8 @@ pub struct RequestError {
     pub(crate) cause: Cause,
     text: String,
     pub(crate) retry_after: Duration,
+    /// The write would have removed a holder whose guarded transaction is open.
+    pub(crate) is_guarded: bool,
 }
 
 /// The result of one request.
@@ -50,7 +52,7 @@ pub type Answer<T> = Result<T, RequestError>;
 impl RequestError {
     /// An error with this text, which says what has happened and what the user can do.
     pub fn new(cause: Cause, text: impl Into<String>) -> Self {
-        Self { cause, text: text.into(), retry_after: Duration::ZERO }
+        Self { cause, text: text.into(), retry_after: Duration::ZERO, is_guarded: false }
     }
 
     pub(crate) fn invalid(text: impl Into<String>) -> Self {
@@ -61,6 +63,11 @@ impl RequestError {
     #[must_use]
     pub fn conflict() -> Self {
         Self::new(Cause::Conflict, "other clients keep changing the object: try again")
+    }
+
+    /// The conflict of a write that would remove a holder whose guarded transaction is open.
+    pub(crate) fn guarded(text: impl Into<String>) -> Self {
+        Self { is_guarded: true, ..Self::new(Cause::Conflict, text) }
     }
 
     /// Makes the call pause for at least this long before its next request.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     LockName,
-    cas::{Content, Key, Kind, Look, Page, Records},
+    cas::{Content, Key, Kind, Look, Page, Place, Records},
     net::request::Answer,
 };
 
@@ -99,7 +99,12 @@ impl Records for Leases {
         }
     }
 
-    async fn changed(&self, name: &LockName, seen: &Arc<Lease>) -> Option<Look<Arc<Lease>>> {
+    async fn changed(
+        &self,
+        name: &LockName,
+        seen: &Arc<Lease>,
+        _: Place,
+    ) -> Option<Look<Arc<Lease>>> {
         let lease = self.watches.next(seen).await?;
         self.versions.note(&lease).ok()?;
         lease.look((self.format, Key::Of(Kind::Lock, name)), Arc::clone(&lease), None).ok()
