@@ -15,7 +15,7 @@ pub(crate) const JOBS_FOR_WAITING: usize = 1;
 
 /// The programs of cerrojo-tests that start servers, in their order. Neighbours run together, so heavy and light ones alternate.
 pub(crate) const STORES: &[&str] =
-    &["postgres", "redis", "redlock", "bucket", "zookeeper", "kubernetes", "etcd"];
+    &["postgres", "redis", "redlock", "bucket", "zookeeper", "kubernetes", "etcd", "mysql"];
 
 /// The long programs come next, so that none is left alone at the end.
 const LONG: &[&str] = &[

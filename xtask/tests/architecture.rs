@@ -33,6 +33,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         "fence",
         &[
             "objects",
+            "net::mysql",
             "net::request",
             "net::script",
             "net::variables",

@@ -56,7 +56,8 @@ use crate::exit;
 #[command(name = "cerrojo", version, after_help = examples::help(examples::PROGRAM), max_term_width = 100)]
 pub(crate) struct Args<C: Subcommand = Command> {
     /// The store that keeps the locks. Fenced: `local:` (this machine, default folder), `local:FOLDER`,
-    /// `postgres://USER@HOST/DATABASE`, `etcd://HOST:PORT,HOST:PORT`, `zookeeper://HOST:PORT,HOST:PORT`,
+    /// `postgres://USER@HOST/DATABASE`, `mysql://USER@HOST/DATABASE` (also `mariadb:`),
+    /// `etcd://HOST:PORT,HOST:PORT`, `zookeeper://HOST:PORT,HOST:PORT`,
     /// `kubernetes://` (the cluster of this pod or of kubectl), `kubernetes://NAMESPACE`,
     /// `s3://BUCKET/PREFIX` (also `gs:`, `az:`, `file:`). Approximate:
     /// `redis://HOST:PORT`, `redlock://HOST:PORT,HOST:PORT,HOST:PORT`. The store of a `cerrojo serve`:
@@ -180,14 +181,15 @@ pub(crate) enum StoreCommand {
 /// Create a store, or bring its tables up to date
 ///
 /// For `postgres://`: the role in the URL creates the schema, its tables and functions in one transaction, and owns
-/// them. For `s3://`, `gs://`, `az://` and `file://`: tries conditional writes, refuses a server that ignores them, and
+/// them. For `mysql://`: creates one table in the URL's database.
+/// For `s3://`, `gs://`, `az://` and `file://`: tries conditional writes, refuses a server that ignores them, and
 /// writes the store's id. Other stores need no set-up: they are only opened, which creates the folder of `local:`.
 ///
 /// This is safe to run again at any time, also while the store is in use.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct InitArgs {
-    /// Let this role use the locks, with the least privileges needed; may be repeated
+    /// Let this role use the locks, with the least privileges needed; may be repeated. In MySQL: USER or USER@HOST
     #[arg(long, value_name = "ROLE")]
     pub(crate) grant: Vec<String>,
 

@@ -94,15 +94,18 @@ pub(crate) fn without_secret(url: &str) -> Option<&str> {
     (scheme == "local" || !has_secret).then_some(url)
 }
 
-/// Whether new connections need files below the folder that the program was started in. Only the stores `postgres:` and
-/// `http:` read their certificates and passwords each time.
+/// Whether new connections need files below the folder that the program was started in. Only the stores `postgres:`,
+/// `mysql:` and `http:` read their certificates and passwords each time.
 pub(crate) fn has_relative_paths(url: &str) -> bool {
     let is_whole =
         |path: &str| Path::new(path).has_root() || path.to_lowercase().starts_with("%2f");
     let is_here = |rest: &str| !is_whole(rest.trim_start_matches([' ', '=', '\'']));
-    let options = match url.starts_with("http") {
-        true => ["ca=", "cert=", "key=", "token_file="],
-        false => ["sslrootcert", "sslcert", "sslkey", "passfile"],
+    let options: &[_] = match url.split(':').next() {
+        Some("http" | "https") => &["ca=", "cert=", "key=", "token_file="],
+        Some("mysql" | "mariadb") => {
+            &["ca=", "cert=", "key=", "socket=", "localSocket=", "socketPath="]
+        }
+        _ => &["sslrootcert", "sslcert", "sslkey", "passfile"],
     };
     options.iter().any(|option| url.split(option).skip(1).any(is_here))
 }
@@ -338,6 +341,8 @@ mod tests {
             ("postgres:host=h sslrootcert = ca.pem", true),
             ("postgres://ann@h/app?passfile=/etc/pass", false),
             ("postgres://ann@h/app?passfile=pass", true),
+            ("mysql://ann@h/app?ssl-ca=/etc/ca.pem", false),
+            ("mariadb://ann@h/app?ssl_ca=ca.pem", true),
             ("https://ca.example?ca=/etc/ca.pem&token_file=/etc/bearer", false),
             ("https://h?token_file=bearer", true),
         ] {

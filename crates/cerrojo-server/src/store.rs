@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const RETIRED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The name that the check reads.
 const CHECKED_NAME: &str = "cerrojo/readyz";
-/// Options whose files a store reads only once. PostgreSQL reads its own for each connection.
+/// Options whose files a store reads only once. PostgreSQL and MySQL read their own for each connection.
 const FILE_OPTIONS: [&str; 3] = ["ca", "cert", "key"];
 /// Holders in each call to the store.
 const PAGE: usize = 1_000;

@@ -16,7 +16,7 @@
 //! **A fence serves one lock name.** [`Under::of_lock`] makes it refuse the tokens of other names.
 //!
 //! [`Fence`] is the check itself. Ready for use are [a file](mod@file), [a log](mod@log), [a bare fence](mod@state) whose state
-//! is a file. The features `postgres`, `redis` and `object-store` add fences for data in these servers. Each takes the grant
+//! is a file. The features `postgres`, `mysql`, `redis` and `object-store` add fences for data in these servers. Each takes the grant
 //! [in the same way](Under): `file.under(&guard).read()`. The feature `tower` adds a fence for HTTP services.
 
 mod check;
@@ -29,6 +29,8 @@ mod format;
 #[cfg(feature = "tower")]
 pub mod http;
 pub mod log;
+#[cfg(feature = "mysql")]
+pub mod mysql;
 #[cfg(feature = "object-store")]
 pub mod object;
 #[cfg(feature = "postgres")]
@@ -36,6 +38,8 @@ pub mod postgres;
 #[cfg(feature = "redis")]
 pub mod redis;
 pub mod state;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+mod table_error;
 
 pub use self::{
     check::{Fence, OtherLock, Under},

@@ -51,6 +51,7 @@
 //! | `memory:` | this process; for tests |
 //! | `local:/var/lib/app/locks` | the processes of one user on one machine |
 //! | `postgres://app@db.example/app` | all clients of a database; call [`init_store`] once |
+//! | `mysql://app@db.example/app` | the same in MySQL or MariaDB |
 //! | `etcd://a:2379,b:2379,c:2379` | all clients of an etcd cluster |
 //! | `zookeeper://a:2181,b:2181,c:2181` | all clients of a ZooKeeper ensemble |
 //! | `kubernetes://` | the pods of a namespace, and whoever has its kubeconfig |
@@ -277,6 +278,7 @@
 //! |---|---|
 //! | `local` | the embedded store, with SQLite built in; **on by default** |
 //! | `postgres` | the PostgreSQL store with TLS, and fence tables |
+//! | `mysql` | the store in MySQL and MariaDB with TLS, and [fence tables](fence::mysql) there |
 //! | `etcd` | the etcd store, with TLS |
 //! | `zookeeper` | the ZooKeeper store, without TLS |
 //! | `zookeeper-tls` | the ZooKeeper store with TLS; its driver also builds `aws-lc`, which is slow to compile |

@@ -7,6 +7,7 @@
         feature = "http",
         feature = "kubernetes",
         feature = "local",
+        feature = "mysql",
         feature = "object-store",
         feature = "postgres",
         feature = "redis",
@@ -22,6 +23,8 @@ pub(crate) mod error;
 #[cfg(any(feature = "kubernetes", feature = "object-store"))]
 pub(crate) mod http;
 pub(crate) mod late_requests;
+#[cfg(feature = "mysql")]
+pub(crate) mod mysql;
 pub(crate) mod program;
 pub(crate) mod reconnect;
 pub(crate) mod request;
@@ -31,6 +34,7 @@ pub(crate) mod script;
     feature = "etcd",
     feature = "http",
     feature = "kubernetes",
+    feature = "mysql",
     feature = "object-store",
     feature = "postgres",
     feature = "redis",
@@ -42,6 +46,7 @@ pub(crate) mod typed;
     feature = "etcd",
     feature = "http",
     feature = "kubernetes",
+    feature = "mysql",
     feature = "object-store",
     feature = "postgres",
     feature = "redis",

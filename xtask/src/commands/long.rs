@@ -48,6 +48,7 @@ const ON_MINIO: &str = "[variants] s3::";
 const ON_SEAWEEDFS: &str = "[variants] s3+seaweedfs::";
 const ON_OTHER_BUCKETS: &[&str] = &["[variants]", "--skip", ON_MINIO, "--skip", ON_SEAWEEDFS];
 const KUBERNETES: &[&str] = &["cerrojo-tests/kubernetes"];
+const MYSQL: &[&str] = &["cerrojo-tests/mysql"];
 const OTHER_VARIANTS: &[&str] =
     &["cerrojo-tests/postgres", "cerrojo-tests/local", "cerrojo-cli/serve_store"];
 const OTHER_STORES: &[&str] =
@@ -68,6 +69,7 @@ const SHELL_HOLD: &str = "shell::holds_for_many_ttls";
 const TESTBED: &[&str] = &[
     "cerrojo-testbed/etcd",
     "cerrojo-testbed/kubernetes",
+    "cerrojo-testbed/mysql",
     "cerrojo-testbed/postgres",
     "cerrojo-testbed/redis",
     "cerrojo-testbed/zookeeper",
@@ -84,10 +86,12 @@ const PARTS: &[Part] = &[
     part("variants-minio", Work::Tests(BUCKETS, &[ON_MINIO])),
     part("variants-seaweedfs", Work::Tests(BUCKETS, &[ON_SEAWEEDFS])),
     part("variants-kubernetes", Work::Tests(KUBERNETES, VARIANTS)),
+    part("variants-mysql", Work::Tests(MYSQL, VARIANTS)),
     part("variants-others", Work::Other(other_variants)),
     part("faults-redis", Work::Tests(REDIS, WITHOUT_THE_SUITE)),
     part("faults-consensus", Work::Tests(CONSENSUS, WITHOUT_THE_SUITE)),
     part("faults-kubernetes", Work::Tests(KUBERNETES, &["--skip=[variants]"])),
+    part("faults-mysql", Work::Tests(MYSQL, &["--skip=[variants]"])),
     part("command-kubernetes", Work::Tests(&["cerrojo-cli/stores"], &["kubernetes::"])),
     part("command-zookeeper", Work::Tests(&["cerrojo-cli/stores"], &["zookeeper::"])),
     part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
@@ -119,6 +123,7 @@ const PARTS: &[Part] = &[
     part("versions-redis", Work::Versions("redis")),
     part("versions-valkey", Work::Versions("valkey")),
     part("versions-postgres", Work::Versions("postgres")),
+    part("versions-mysql", Work::Versions("mysql")),
     part("versions-etcd", Work::Versions("etcd")),
     part("versions-zookeeper", Work::Versions("zookeeper")),
     part("rollout", Work::Other(released::share_locks_with_todays)),
@@ -154,6 +159,7 @@ const LEFT_TO_PARTS: &[(&str, &str)] = &[
     ("cerrojo-tests/kubernetes", "_of_16_processes"),
     // Buckets have the same engine, and run these.
     ("cerrojo-tests/kubernetes", "may_be_dropped_at_any_poll"),
+    ("cerrojo-tests/mysql", "[clusters]"),
     ("cerrojo-cli/stores", "kubernetes::"),
     ("cerrojo-cli/stores", "zookeeper::"),
     ("cerrojo-cli/guides", "bucket::"),

@@ -24,7 +24,5 @@
 pub(super) mod table;
 mod trigger;
 
-pub use self::{
-    table::{FenceTable, TableError},
-    trigger::Trigger,
-};
+pub use self::{table::FenceTable, trigger::Trigger};
+pub use super::table_error::TableError;

@@ -57,6 +57,11 @@ const SCHEMES: &[Scheme] = &[
         feature: Some(("kubernetes", cfg!(feature = "kubernetes"))),
     },
     Scheme {
+        names: &["mysql", "mariadb"],
+        example: "mysql://user@host/database",
+        feature: Some(("mysql", cfg!(feature = "mysql"))),
+    },
+    Scheme {
         names: &["postgres", "postgresql"],
         example: "postgres://user@host/database",
         feature: Some(("postgres", cfg!(feature = "postgres"))),
@@ -85,6 +90,7 @@ const SCHEMES: &[Scheme] = &[
 /// * `etcd:` and `etcds:`, as [`Etcd::connect`](crate::backend::etcd::Etcd::connect) reads them;
 /// * `http:` and `https:`, as [`Http::connect`](crate::backend::http::Http::connect) reads them: fenced if the server's store is;
 /// * `kubernetes:`, as [`Kubernetes::connect`](crate::backend::kubernetes::Kubernetes::connect) reads it;
+/// * `mysql:` and `mariadb:`, as [`MySql::connect`](crate::backend::mysql::MySql::connect) reads them. [`init_store`] makes the table;
 /// * `postgres:` and `postgresql:`, as [`Postgres::connect`](crate::backend::postgres::Postgres::connect) reads them: a URL, or keywords and
 ///   values behind the colon, as `postgres:host=db dbname=app`. [`init_store`] makes the tables;
 /// * `redis:` and its kin, as [`Redis::connect`](crate::backend::redis::Redis::connect) reads them: approximate;
@@ -148,6 +154,10 @@ async fn open(url: &str, options: &Options) -> Result<AnyLocker> {
         #[cfg(feature = "kubernetes")]
         "kubernetes" => {
             Ok(fenced(crate::backend::kubernetes::Kubernetes::connect(url).await?, options))
+        }
+        #[cfg(feature = "mysql")]
+        _ if knows("mysql", scheme) => {
+            Ok(fenced(crate::backend::mysql::MySql::connect(url).await?, options))
         }
         #[cfg(feature = "postgres")]
         _ if knows("postgres", scheme) => {
@@ -216,6 +226,8 @@ pub enum Initialized {
 ///
 /// * `postgres:`: tables and functions, as [`Builder::init`](crate::backend::postgres::Builder::init) makes them, and the
 ///   right to use them for each role of `grant_to`. The role in the URL owns them from then on;
+/// * `mysql:`: one table, as [`Builder::init`](crate::backend::mysql::Builder::init) makes it, and the right to use it for each
+///   account of `grant_to`;
 /// * `s3:`, `gs:`, `az:` and `file:`: the object with the store's id, once [`Builder::init`](crate::backend::bucket::Builder::init) has
 ///   seen that the server obeys conditional writes;
 /// * all others need nothing: they are opened, which makes the folder of `local:`, and the Lease with the id of `kubernetes:`.
@@ -223,15 +235,19 @@ pub enum Initialized {
 /// # Errors
 ///
 /// [`ErrorKind::Invalid`] when the role may not make tables, a role of `grant_to` does not exist, the store has no roles,
-/// or a bucket ignores conditions; else as [`connect`]. Nothing is half done.
+/// or a bucket ignores conditions; else as [`connect`]. Only on MySQL can it be half done: then call it again.
 ///
 /// # Cancel safety
 ///
-/// When dropped, it takes effect wholly or not at all.
+/// When dropped, it takes effect wholly or not at all, with the same exception.
 pub async fn init_store(url: &str, grant_to: &[&str]) -> Result<Initialized> {
     #[cfg(feature = "postgres")]
     if knows("postgres", scheme_of(url)) {
         return postgres(url, grant_to).init().await.map(|()| Initialized::Tables);
+    }
+    #[cfg(feature = "mysql")]
+    if knows("mysql", scheme_of(url)) {
+        return Box::pin(mysql(url, grant_to).init()).await.map(|_| Initialized::Tables);
     }
     without_roles(url, grant_to)?;
     #[cfg(feature = "object-store")]
@@ -253,7 +269,17 @@ pub fn init_store_sql(url: &str, grant_to: &[&str]) -> Result<Option<String>> {
     if knows("postgres", scheme_of(url)) {
         return postgres(url, grant_to).init_sql().map(Some);
     }
+    #[cfg(feature = "mysql")]
+    if knows("mysql", scheme_of(url)) {
+        return mysql(url, grant_to).init_sql().map(Some);
+    }
     without_roles(url, grant_to).map(|()| None)
+}
+
+#[cfg(feature = "mysql")]
+fn mysql(url: &str, grant_to: &[&str]) -> crate::backend::mysql::Builder {
+    let builder = crate::backend::mysql::MySql::builder(url);
+    grant_to.iter().fold(builder, |builder, account| builder.grant_to(*account))
 }
 
 #[cfg(feature = "postgres")]
@@ -285,6 +311,7 @@ fn scheme_of(url: &str) -> &str {
 #[cfg(any(
     feature = "etcd",
     feature = "http",
+    feature = "mysql",
     feature = "object-store",
     feature = "postgres",
     feature = "redis",

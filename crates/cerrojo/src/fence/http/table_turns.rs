@@ -16,7 +16,8 @@ use crate::{
     Error, ErrorKind, LockName, Result,
     fence::{
         PresentedGrant,
-        postgres::table::{FenceTable, TableError, apply, not_done, refused},
+        postgres::table::{FenceTable, apply, not_done, refused},
+        table_error::TableError,
     },
     runtime::{mutex::Mutex, process::spawn_confined},
 };

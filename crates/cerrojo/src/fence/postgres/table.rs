@@ -1,7 +1,5 @@
 //! The table of fences, the calls of its functions, and their errors.
 
-use std::error::Error as StdError;
-
 use tokio_postgres::{
     Client, GenericClient, Transaction,
     error::SqlState,
@@ -11,8 +9,9 @@ use tokio_postgres::{
 use crate::{
     Error, ErrorKind, LockName, Result, StoreId,
     fence::{
-        OtherLock, PresentedGrant, PresentedToken, ReadOnly, Stale,
+        OtherLock, PresentedGrant, PresentedToken, Stale,
         check::{Under, takes_a_grant},
+        table_error::TableError,
     },
     values::sql::{Names, quoted_role},
 };
@@ -264,64 +263,6 @@ const BUSY: [SqlState; 3] = [
     SqlState::LOCK_NOT_AVAILABLE,
 ];
 
-/// Why a transaction was not admitted. It can only be rolled back.
-#[non_exhaustive]
-#[derive(Debug, thiserror::Error)]
-pub enum TableError {
-    /// The holder has been overtaken. Do nothing more for it.
-    #[error(transparent)]
-    Stale(#[from] Stale),
-    /// A reader's token was given to `admit`. A transaction that only reads calls `admit_read`.
-    #[error(transparent)]
-    ReadOnly(#[from] ReadOnly),
-    /// The token is from another store than the earlier ones, so it cannot be compared.
-    ///
-    /// When the store was replaced on purpose, tell the fence by [`adopt`](super::FenceTable::adopt).
-    #[error(
-        "the fence of {resource:?} accepts tokens of store {expected}, but this token is from \
-         store {presented}: if the store was replaced, the fence has to adopt the new one \
-         first"
-    )]
-    OtherStore {
-        /// The name of the resource.
-        resource: String,
-        /// The store that the fence knows.
-        expected: StoreId,
-        /// The store that was named with the token.
-        presented: StoreId,
-    },
-    /// A conflict with another transaction: a serialization failure, a deadlock, a `lock_timeout`. Roll back and retry.
-    #[error(
-        "another transaction used the fence of {resource:?} at the same time: roll back and retry"
-    )]
-    Busy {
-        /// The name of the resource.
-        resource: String,
-        /// The driver's error.
-        source: Box<dyn StdError + Send + Sync>,
-    },
-    /// The server refused, or could not be asked.
-    #[error("cannot {what}{}", said(&**source))]
-    Failed {
-        /// The action that failed.
-        what: &'static str,
-        /// The driver's error.
-        source: Box<dyn StdError + Send + Sync>,
-    },
-    /// The fence is bound to another lock name.
-    #[error(transparent)]
-    OtherLock(#[from] OtherLock),
-}
-
-impl TableError {
-    pub(in crate::fence) fn failed(
-        what: &'static str,
-        source: impl Into<Box<dyn StdError + Send + Sync>>,
-    ) -> Self {
-        Self::Failed { what, source: source.into() }
-    }
-}
-
 pub(in crate::fence) fn refused(
     error: tokio_postgres::Error,
     resource: &str,
@@ -352,27 +293,6 @@ pub(in crate::fence) fn not_done(
         return TableError::Busy { resource: resource.to_owned(), source: error.into() };
     }
     TableError::failed(what, error)
-}
-
-/// The server's message, which the driver leaves to the source, and advice.
-fn said(error: &(dyn StdError + Send + Sync + 'static)) -> String {
-    let of_server =
-        error.downcast_ref::<tokio_postgres::Error>().and_then(|error| error.as_db_error());
-    let Some(said) = of_server else {
-        return format!(": {error}");
-    };
-    let advice = match said.code().code() {
-        "3F000" | "42883" | "42P01" => {
-            "; call FenceTable::init to create the table and its functions"
-        }
-        "42501" => "; call FenceTable::init to give the role its privileges",
-        "25006" => {
-            "; the fence records the token even for a read, so it does not work in a READ \
-             ONLY transaction or on a standby"
-        }
-        _ => "",
-    };
-    format!(": {} (SQLSTATE {}){advice}", said.message(), said.code().code())
 }
 
 #[cfg(test)]

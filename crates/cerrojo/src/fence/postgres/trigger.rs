@@ -5,7 +5,7 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
-use super::table::{FenceTable, TableError};
+use super::{TableError, table::FenceTable};
 use crate::{Error, ErrorKind, LockName, Result, fence::check::Under};
 
 const FUNCTIONS: &str = include_str!("../sql/trigger.sql");
