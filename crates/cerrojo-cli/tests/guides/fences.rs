@@ -26,18 +26,23 @@ shop.serve_forever()
 
 pub(crate) fn page() -> Page {
     let programs = ["etcd", "etcdctl", "jq", "pip3", "postgres", "redis-server", "zkServer.sh"];
-    Page::new("docs/fences.md", &[&programs[..], &Cloud::ALL.map(Cloud::program)].concat())
-        .with_rust_in_doctests()
-        .test(["fence write count", "run --shared"], a_file_is_counted_up_and_read)
-        .test(["fence append"], a_log_gets_a_record)
-        .test(["fence read", "--head"], crate::bucket::an_object_is_counted_up_and_deleted)
-        .test(["--lock \"$CERROJO_LOCK\"", "fence lower"], a_file_is_bound_and_lowered)
-        .test(["fence.lua", "user shop"], python_fences_a_key)
-        .test(["psycopg"], python_passes_a_fence_table)
-        .test(["fence sql", "PGOPTIONS"], an_unchanged_program_passes_a_trigger)
-        .test(["lock_guard"], psql_makes_a_guarded_transaction)
-        .test(["etcdctl txn"], etcdctl_makes_a_guarded_write)
-        .test(["KazooClient"], kazoo_makes_a_guarded_write)
+    Page::new(
+        "docs/fences.md",
+        &[&programs[..], crate::mysql::PROGRAMS, &Cloud::ALL.map(Cloud::program)].concat(),
+    )
+    .with_rust_in_doctests()
+    .test(["fence write count", "run --shared"], a_file_is_counted_up_and_read)
+    .test(["fence append"], a_log_gets_a_record)
+    .test(["fence read", "--head"], crate::bucket::an_object_is_counted_up_and_deleted)
+    .test(["--lock \"$CERROJO_LOCK\"", "fence lower"], a_file_is_bound_and_lowered)
+    .test(["fence.lua", "user shop"], python_fences_a_key)
+    .test(["psycopg"], python_passes_a_fence_table)
+    .test(["fence sql", "PGOPTIONS"], an_unchanged_program_passes_a_trigger)
+    .test(["lock_guard"], psql_makes_a_guarded_transaction)
+    .test(["DriverManager"], crate::mysql::jdbc_passes_a_fence_table)
+    .test(["ROW_COUNT"], crate::mysql::a_script_makes_a_guarded_transaction)
+    .test(["etcdctl txn"], etcdctl_makes_a_guarded_write)
+    .test(["KazooClient"], kazoo_makes_a_guarded_write)
 }
 
 pub(crate) fn http_page() -> Page {
@@ -47,7 +52,7 @@ pub(crate) fn http_page() -> Page {
 }
 
 /// Runs the script with an old token in place of each that `cerrojo run` gives.
-fn as_overtaken(script: &str) -> String {
+pub(crate) fn as_overtaken(script: &str) -> String {
     script.replace(" -- ", " -- env CERROJO_TOKEN=1 ")
 }
 

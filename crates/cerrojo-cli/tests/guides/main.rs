@@ -1,4 +1,4 @@
-//! The code blocks of docs/guides, docs/cli.md, docs/jobs.md, docs/fences.md and docs/backends/bucket.md run on real servers, and do what their pages say.
+//! The code blocks of docs/guides, docs/cli.md, docs/jobs.md, docs/fences.md, and of the pages on buckets and MySQL run on real servers, and do what their pages say.
 //!
 //! cron, systemd and Kubernetes do not run here. The tests start the commands that they would start.
 #![allow(clippy::disallowed_methods, reason = "a test that watches other processes polls")]
@@ -14,6 +14,7 @@ mod from_redlock;
 mod from_shedlock;
 mod launch;
 mod migrations;
+mod mysql;
 mod page;
 mod program;
 mod rights;
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
         fences::page(),
         fences::http_page(),
         bucket::page(),
+        mysql::page(),
         worker::page(),
         web_service::page(),
         migrations::page(),
