@@ -37,3 +37,7 @@ mod fences_page {}
 #[cfg(all(doctest, feature = "fenced-value", feature = "guides"))]
 #[doc = include_str!("../../../docs/http-fence.md")]
 mod http_fence_page {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/backends/mysql.md")]
+mod mysql_page {}

@@ -56,7 +56,10 @@ fn unusual() -> io::Result<MySqlServer> {
     let builder = builder
         .option("--transaction-isolation=SERIALIZABLE")
         .option("--loose-skip-character-set-client-handshake");
-    let server = builder.option("--character-set-server=latin1").start()?;
+    let server = builder
+        .option("--character-set-server=latin1")
+        .option("--collation-server=latin1_german2_ci")
+        .start()?;
     let more = if server.is_mariadb() {
         ",ORACLE,EMPTY_STRING_IS_NULL,SIMULTANEOUS_ASSIGNMENT"
     } else {
@@ -65,7 +68,7 @@ fn unusual() -> io::Result<MySqlServer> {
     server.sql(&format!(
         "SET GLOBAL sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES,PAD_CHAR_TO_FULL_LENGTH,HIGH_NOT_PRECEDENCE{more}', \
          GLOBAL time_zone = '+13:00', GLOBAL autocommit = 0, GLOBAL completion_type = 'RELEASE', GLOBAL sql_safe_updates = 1, \
-         GLOBAL sql_select_limit = 1, GLOBAL default_storage_engine = 'MyISAM', GLOBAL collation_server = 'latin1_german2_ci'"
+         GLOBAL sql_select_limit = 1, GLOBAL default_storage_engine = 'MyISAM'"
     ))?;
     Ok(server)
 }
