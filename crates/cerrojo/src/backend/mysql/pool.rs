@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mysql_async::from_row_opt;
 use tokio::{
     runtime::{self, Handle},
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
@@ -48,6 +49,8 @@ struct State {
     /// The index of the server to try first.
     server: usize,
     lacks_tls: bool,
+    /// Whether any of its servers was a node of Galera.
+    is_galera: bool,
     warned_of: Vec<String>,
 }
 
@@ -56,6 +59,14 @@ struct Idle {
     /// Only this runtime sees the events of its socket.
     runtime: runtime::Id,
     since: Instant,
+}
+
+/// A connection for one request.
+struct Turn<'a> {
+    pool: &'a Pool,
+    session: Session,
+    runtime: runtime::Id,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Why a request has failed, with the server's code if it has sent one.
@@ -84,17 +95,38 @@ impl Pool {
 
     /// Sends statements that each commit by themselves. It has no time limit of its own.
     pub(super) async fn run(self: &Arc<Self>, sql: &str) -> Result<Answers, Failure> {
-        self.request(sql, None).await
+        self.take_turn().await?.request(sql, None).await
     }
 
-    /// Sends statements as one transaction, with its commit. Each must end with a semicolon. Only the query `check`, which follows
-    /// the commit, can tell that it was made: see [`send`].
+    /// Sends statements as one transaction, with its commit. Each must end with a semicolon. Returns whether it has changed a row.
+    ///
+    /// On Galera a success does not tell that: see [`send`]. There, `check` follows the commit, and has to count one row.
     pub(super) async fn run_together(
         self: &Arc<Self>,
         sql: &str,
         check: &str,
-    ) -> Result<Answers, Failure> {
-        self.request(&format!("{BEGIN} {sql} {COMMIT} {check}"), Some(ROLLBACK)).await
+    ) -> Result<bool, Failure> {
+        let turn = self.take_turn().await?;
+        if !self.state.lock().is_galera {
+            return Ok(turn
+                .request(&format!("{BEGIN} {sql} {COMMIT}"), Some(ROLLBACK))
+                .await?
+                .changed_rows
+                > 0);
+        }
+        let unknown = |why: String| RequestError::new(Cause::Overloaded, why).into();
+        match turn.request(&format!("{BEGIN} {sql} {COMMIT} {check}"), Some(ROLLBACK)).await {
+            Ok(answers) if answers.changed_rows == 0 => Ok(false),
+            Ok(mut answers) => match answers.rows.pop().map(from_row_opt::<u64>) {
+                Some(Ok(1)) => Ok(true),
+                _ => Err(unknown("the write was replaced at once, or rolled back".to_owned())),
+            },
+            // The node may have lost its quorum only after the commit.
+            Err(failure) if failure.error.cause == Cause::Unreachable => {
+                Err(unknown(failure.error.to_string()))
+            }
+            Err(failure) => Err(failure),
+        }
     }
 
     /// Closes the idle connections, so that the next request looks for a server again.
@@ -103,29 +135,14 @@ impl Pool {
         drop(idle);
     }
 
-    async fn request(self: &Arc<Self>, sql: &str, undo: Option<&str>) -> Result<Answers, Failure> {
-        let runtime =
-            Handle::try_current().map_err(|it| RequestError::invalid(it.to_string()))?.id();
-        let turn = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| ended())?;
-        let (mut session, _turn) = match self.take_idle(runtime) {
-            Some(session) => (session, turn),
-            None => self.connect(runtime, turn).await?,
+    async fn take_turn(self: &Arc<Self>) -> Answer<Turn<'_>> {
+        let runtime = Handle::try_current().map_err(|error| error.to_string())?.id();
+        let permit = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| ended())?;
+        let (session, _permit) = match self.take_idle(runtime) {
+            Some(session) => (session, permit),
+            None => self.connect(runtime, permit).await?,
         };
-        // What has ended or silenced this connection has probably hit the others too.
-        let failed = OnDrop::new(|| self.forget_connections());
-        let connection = &mut *session;
-        let answer = send(connection, sql).await;
-        let is_usable = match (&answer, undo) {
-            (Ok(_), _) => true,
-            (Err(error), _) if !is_busy(error) && code_of(error) != Some(DUPLICATE) => false,
-            (Err(_), Some(undo)) => send(connection, undo).await.is_ok(),
-            (Err(_), None) => true,
-        };
-        failed.run_if(!is_usable);
-        if is_usable {
-            self.keep(session, runtime);
-        }
-        answer.map_err(|error| Failure { code: code_of(&error), error: of_request(&error) })
+        Ok(Turn { pool: self, session, runtime, _permit })
     }
 
     /// If this runtime has no connection, it makes room for one.
@@ -147,12 +164,12 @@ impl Pool {
     async fn connect(
         self: &Arc<Self>,
         runtime: runtime::Id,
-        turn: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Answer<(Session, OwnedSemaphorePermit)> {
         let (pool, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
         spawn_confined(async move {
-            let opened = pool.open().await.map(|session| (session, turn));
-            if let Err(Ok((session, _turn))) = sender.send(opened) {
+            let opened = pool.open().await.map(|session| (session, permit));
+            if let Err(Ok((session, _permit))) = sender.send(opened) {
                 pool.keep(session, runtime);
             }
         });
@@ -173,6 +190,7 @@ impl Pool {
             let opened = clock::within(limit, session::open(&self.config, server, lacks_tls)).await;
             match opened.map_err(silent).flatten() {
                 Ok(opened) => {
+                    self.state.lock().is_galera |= opened.is_galera;
                     self.note(index, opened.lacks_tls, opened.warnings);
                     return Ok(opened.session);
                 }
@@ -194,6 +212,25 @@ impl Pool {
         for warning in warnings {
             tell!(warn, store = self.config.settings.url, "{warning}");
         }
+    }
+}
+
+impl Turn<'_> {
+    /// `undo` follows a conflict. After any other error the connection is closed.
+    async fn request(mut self, sql: &str, undo: Option<&str>) -> Result<Answers, Failure> {
+        // What has ended or silenced this connection has probably hit the others too.
+        let failed = OnDrop::new(|| self.pool.forget_connections());
+        let answer = send(&mut *self.session, sql).await;
+        let is_usable = match (&answer, undo) {
+            (Err(error), _) if !is_busy(error) && code_of(error) != Some(DUPLICATE) => false,
+            (Err(_), Some(undo)) => send(&mut *self.session, undo).await.is_ok(),
+            _ => true,
+        };
+        failed.run_if(!is_usable);
+        if is_usable {
+            self.pool.keep(self.session, self.runtime);
+        }
+        answer.map_err(|error| Failure { code: code_of(&error), error: of_request(&error) })
     }
 }
 

@@ -45,6 +45,7 @@ pub(super) fn closing(connection: Conn) -> Session {
 pub(super) struct Opened {
     pub(super) session: Session,
     pub(super) lacks_tls: bool,
+    pub(super) is_galera: bool,
     pub(super) warnings: Vec<String>,
 }
 
@@ -71,7 +72,12 @@ pub(super) async fn open(config: &Config, server: &Server, lacks_tls: bool) -> A
     };
     let mut session = closing(connection);
     let facts = prepare(&mut session, config).await.map_err(|error| of_login(&error))?;
-    Ok(Opened { session, lacks_tls: ssl.is_none(), warnings: check(&facts)? })
+    Ok(Opened {
+        session,
+        lacks_tls: ssl.is_none(),
+        is_galera: is_galera(&facts),
+        warnings: check(&facts)?,
+    })
 }
 
 fn options(config: &Config, server: &Server) -> OptsBuilder {
@@ -137,10 +143,14 @@ async fn prepare(connection: &mut Conn, config: &Config) -> mysql_async::Result<
         answers => answers?.rows,
     };
     let facts: Facts = rows.into_iter().flat_map(from_row_opt).collect();
-    if facts.get("wsrep_on").is_some_and(|value| value == "ON") {
+    if is_galera(&facts) {
         send(connection, FRESH_READS).await?;
     }
     Ok(facts)
+}
+
+fn is_galera(facts: &Facts) -> bool {
+    facts.get("wsrep_on").is_some_and(|value| value == "ON")
 }
 
 /// Refuses a server that cannot keep the locks, and returns the warnings about one that may lose them.

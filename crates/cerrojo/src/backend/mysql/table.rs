@@ -18,7 +18,7 @@ use crate::{
     cas::{Content, Grant, Key, Kind, Listed, Look, Page, Place, Records, format::Marker},
     net::{
         mysql::{Hex, ROW_IS_LOCKED},
-        request::{Answer, Cause, RequestError},
+        request::{Answer, RequestError},
     },
     runtime::rng,
 };
@@ -64,10 +64,9 @@ impl Table {
             );
         }
         let check = format!("SELECT COUNT(*) FROM {table} r WHERE {}", write.is_made());
-        let mut answers = pool.run_together(&sql, &check).await.map_err(|failure| {
-            match failure.code.is_some_and(|code| ROW_IS_LOCKED.contains(&code))
-                && !write.new.left.is_empty()
-            {
+        let has_waited = |code| ROW_IS_LOCKED.contains(&code) && !write.new.left.is_empty();
+        let is_made = pool.run_together(&sql, &check).await.map_err(|failure| {
+            match failure.code.is_some_and(has_waited) {
                 true => RequestError::guarded(
                     "a guarded transaction of the holder is still open: end it first",
                 ),
@@ -75,14 +74,7 @@ impl Table {
             }
         })?;
         self.has_rights.store(true, Relaxed);
-        match (answers.rows.pop().map(columns).transpose()?, answers.changed_rows) {
-            (Some(1), _) => Ok(()),
-            (_, 0) => Err(RequestError::conflict()),
-            _ => Err(RequestError::new(
-                Cause::Overloaded,
-                "the write was replaced at once, or rolled back",
-            )),
-        }
+        if is_made { Ok(()) } else { Err(RequestError::conflict()) }
     }
 }
 
