@@ -82,8 +82,7 @@ const REDIS_6_LACKS: &[&str] = &[
 
 /// Fetches each version of this server, and returns its store's test programs, which find that version first.
 pub(crate) fn tests_on(name: &str, built: &[Program]) -> Result<Vec<Program>, String> {
-    let server = SERVERS.iter().find(|server| server.name == name);
-    let (server, mut all) = (server.ok_or_else(|| format!("there is no server {name}"))?, vec![]);
+    let (server, mut all) = (Server::named(name)?, vec![]);
     for version in server.versions {
         let variables = server.variables(&server.fetch(version)?);
         let lacks = if name == "redis" && version.starts_with("6.") { REDIS_6_LACKS } else { &[] };
@@ -98,7 +97,24 @@ pub(crate) fn tests_on(name: &str, built: &[Program]) -> Result<Vec<Program>, St
     Ok(all)
 }
 
+/// Fetches each version of this server, and returns a copy of the program for each, which finds that version first.
+pub(crate) fn on_each_version(name: &str, program: &Program) -> Result<Vec<Program>, String> {
+    let server = Server::named(name)?;
+    let on = |version: &&str| {
+        let mut program = program.clone();
+        program.name += &format!("@{name}-{version}");
+        program.variables.extend(server.variables(&server.fetch(version)?));
+        Ok(program)
+    };
+    server.versions.iter().map(on).collect()
+}
+
 impl Server {
+    fn named(name: &str) -> Result<&'static Self, String> {
+        let server = SERVERS.iter().find(|server| server.name == name);
+        server.ok_or_else(|| format!("there is no server {name}"))
+    }
+
     /// By these environment variables the tests find the server in `folder` first.
     fn variables(&self, folder: &Path) -> Vec<(OsString, OsString)> {
         if self.name == "zookeeper" {

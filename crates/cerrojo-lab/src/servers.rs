@@ -6,6 +6,7 @@ mod etcd;
 mod kind;
 mod kubernetes;
 mod local;
+mod mysql;
 mod nginx;
 mod postgres;
 mod postgres_pair;
@@ -21,6 +22,7 @@ pub(crate) use kind::find_command;
 pub use kind::{Kind, missing, missing_programs};
 use kubernetes::Kubernetes;
 use local::Local;
+pub(crate) use mysql::MySql;
 pub(crate) use nginx::BehindNginx;
 use postgres::Postgres;
 pub(crate) use postgres_pair::PostgresPair;
@@ -54,6 +56,7 @@ fn launch(kind: Kind, ttl_max: Duration, grace: Duration) -> io::Result<Box<dyn 
     Ok(match kind {
         Kind::Local => Box::new(Local::start()?),
         Kind::Postgres => Box::new(Postgres::start()?),
+        Kind::MySql => Box::new(MySql::start()?),
         Kind::Etcd => Box::new(Etcd::start()?),
         Kind::ZooKeeper => Box::new(ZooKeeper::start(ttl_max)?),
         Kind::Kubernetes => Box::new(Kubernetes::start()?),

@@ -21,6 +21,7 @@ const REDIS: &[&str] = &["redis-server", "cc"];
 const NODE: &[&str] = &["redis-server", "cc", "node"];
 const POSTGRES: &[&str] = &["postgres", "cc"];
 const POOLER: &[&str] = &["postgres", "cc", "pgbouncer"];
+const MYSQL: &[&str] = &["mariadbd", "mariadb-install-db", "mariadb", "cc"];
 const ETCD: &[&str] = &["etcd", "etcdctl"];
 const ZOOKEEPER: &[&str] = &["zkServer.sh", "cc"];
 
@@ -94,6 +95,7 @@ fn all_cases() -> impl Iterator<Item = Trial> {
         ("kubernetes", KubeCluster::PROGRAMS),
         ("etcd", ETCD),
         ("postgres", POOLER),
+        ("mysql", MYSQL),
         ("redlock", REDIS),
         ("redis", REDIS),
         ("local", &[]),
@@ -168,7 +170,7 @@ impl Lab {
 }
 
 fn lists() -> Outcome {
-    let all = "--lock local, postgres, etcd, zookeeper, kubernetes, redis, redlock\n";
+    let all = "--lock local, postgres, mysql, etcd, zookeeper, kubernetes, redis, redlock\n";
     lab("list").ends(0, &["pause\n", all, "--variant ahead, back", "pooled-advisory-lock\n"])?;
     lab("list --cases").ends(0, &["\nfailover --lock postgres --fence\n"]).map(drop)
 }
@@ -201,10 +203,10 @@ fn wrong_selections() -> Outcome {
     let errors = [
         ("run paws", "pause"),
         ("run pause --lock memory", "zookeeper"),
-        ("run failover --lock etcd", "does not apply to etcd: use --lock redis or postgres"),
+        ("run failover --lock etcd", "does not apply to etcd: use --lock redis, postgres or mysql"),
         (
             "run pause --lock redis --fence",
-            "use --lock local, postgres, etcd, zookeeper or kubernetes",
+            "use --lock local, postgres, mysql, etcd, zookeeper or kubernetes",
         ),
         ("all --lock redlock --fence", "redlock gives no fencing token"),
         ("run reply-after-pause --fence", "only with --no-fence"),
@@ -222,7 +224,7 @@ fn wrong_selections() -> Outcome {
 fn wrong_files() -> Outcome {
     let (folder, one) = (tempdir()?, "run late-write --lock local --fence");
     let fails = |arguments: &str, words| lab(arguments).within(folder.path()).ends(2, &[words]);
-    fails("run pause --svg a.svg", "--svg takes a single case, but 24 are selected")?;
+    fails("run pause --svg a.svg", "--svg takes a single case, but 28 are selected")?;
     fails("all --history a.jsonl", "run pause --lock local --variant sigstop --no-fence")?;
     fails(&format!("{one} --html no/such.html"), "cannot write no/such.html")?;
     fails(&format!("{one} --html a --history a"), "a file of their own")?;

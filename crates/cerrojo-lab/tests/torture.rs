@@ -1,5 +1,5 @@
-//! The torture, with the real programs. Its short form is one seeded round on two stores. Its long form is a minute with shares
-//! on every store.
+//! The torture, with the real programs. Its short form is one seeded round on three stores. Its long form is a minute with
+//! shares on every store.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use std::{
@@ -29,6 +29,9 @@ fn main() -> ExitCode {
     let short = [Kind::Postgres, Kind::Redis]
         .map(|kind| test(&format!("{name}::{kind}"), kind, round(kind)));
     let mut tests = Vec::from(short);
+    // `cargo xtask test` leaves the rounds above to `long`, and runs this one.
+    let brief = || drop(finds_nothing("mysql", "0", &["--brief", "--seed", "36"]));
+    tests.push(test("a_brief_round_on_mysql_breaks_no_promise", Kind::MySql, brief));
     // Proves: once-per-period, once-per-key, recorded-skip
     tests.push(test("a_seeded_round_starts_no_job_too_often", Kind::Local, jobs_run_once));
     tests.push(test("a_wrong_store_is_a_clear_error", Kind::Local, a_wrong_store));
@@ -45,6 +48,7 @@ fn long_form() -> Vec<Trial> {
         Kind::Kubernetes,
         Kind::ZooKeeper,
         Kind::Etcd,
+        Kind::MySql,
         Kind::Postgres,
         Kind::Redlock,
         Kind::Redis,
@@ -243,9 +247,9 @@ fn children(parent: u32) -> Vec<String> {
 
 fn a_wrong_store() {
     for (store, minutes, message) in [
-        ("mysql", "1", "give a URL, or one of local, postgres"),
+        ("oracle", "1", "give a URL, or one of local, postgres"),
         ("memory:", "1", "processes cannot share"),
-        ("mysql://user:hush-hush@host", "1", "--store: "),
+        ("oracle://user:hush-hush@host", "1", "--store: "),
         ("local", "-1", "-1"),
         ("local", "ten", "give a number from 0 to 120"),
     ] {

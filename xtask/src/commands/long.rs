@@ -28,7 +28,9 @@ enum Work {
     Versions(&'static str),
     /// The lab tortures these stores side by side, for so many minutes.
     Torture(&'static [&'static str], &'static str),
-    /// The same, for jobs that run once.
+    /// The same, on the other versions of this store's server.
+    TortureVersions(&'static str, &'static str),
+    /// The same as `Torture`, for jobs that run once.
     Once(&'static [&'static str], &'static str),
     Other(fn() -> Outcome),
 }
@@ -106,6 +108,9 @@ const PARTS: &[Part] = &[
     part("lab", Work::Tests(LAB, &["--include-ignored"])),
     part("torture-tests", Work::Tests(TORTURE, &[])),
     part("torture-postgres", Work::Torture(&["postgres", "redis", "local"], "10")),
+    part("torture-mysql", Work::Torture(&["mysql"], "10")),
+    // MySQL starts more slowly than MariaDB, and a verdict needs 20 faults of each kind.
+    part("torture-mysql-versions", Work::TortureVersions("mysql", "13")),
     part("torture-etcd", Work::Torture(&["etcd"], "10")),
     part("torture-redlock", Work::Torture(&["redlock", "bucket"], "10")),
     part("torture-minio", Work::Torture(&["minio"], "10")),
@@ -115,6 +120,7 @@ const PARTS: &[Part] = &[
     part("torture-zookeeper", Work::Torture(&["zookeeper"], "14")),
     part("torture-kubernetes", Work::Torture(&["kubernetes"], "10")),
     part("once-postgres", Work::Once(&["postgres"], "10")),
+    part("once-mysql", Work::Once(&["mysql"], "12")),
     part("once-minio", Work::Once(&["minio"], "12")),
     part("once-etcd", Work::Once(&["etcd", "bucket"], "10")),
     part("once-zookeeper", Work::Once(&["zookeeper", "local"], "10")),
@@ -208,8 +214,13 @@ impl Work {
         match self {
             Self::Tests(names, args) => long_forms(&programs::build()?, names, args),
             Self::Versions(server) => runs::run(&servers::tests_on(server, &programs::build()?)?),
-            Self::Torture(stores, minutes) => torture(stores, &["--minutes", minutes]),
-            Self::Once(stores, minutes) => torture(stores, &["--once", "--minutes", minutes]),
+            Self::Torture(stores, minutes) => torture(&labs(stores, &["--minutes", minutes])),
+            Self::TortureVersions(store, minutes) => {
+                torture(&servers::on_each_version(store, &lab(store, &["--minutes", minutes]))?)
+            }
+            Self::Once(stores, minutes) => {
+                torture(&labs(stores, &["--once", "--minutes", minutes]))
+            }
             Self::Other(work) => work(),
         }
     }
@@ -242,9 +253,17 @@ fn other_variants() -> Outcome {
 }
 
 /// The lab exits with 0 only for the verdict "holds". Debug builds would overload 2 cores, which excuses too much.
-fn torture(stores: &[&str], options: &[&str]) -> Outcome {
+fn torture(labs: &[Program]) -> Outcome {
     build_optimised()?;
-    let on = |store: &&str| Program {
+    Runs::of(labs, labs.len())?.conclude()
+}
+
+fn labs(stores: &[&str], options: &[&str]) -> Vec<Program> {
+    stores.iter().map(|store| lab(store, options)).collect()
+}
+
+fn lab(store: &str, options: &[&str]) -> Program {
+    Program {
         name: format!("torture/{store}"),
         executable: Some(process::root().join("target/fast/cerrojo-lab")),
         folder: process::root(),
@@ -254,8 +273,7 @@ fn torture(stores: &[&str], options: &[&str]) -> Outcome {
             .map(ToString::to_string)
             .collect(),
         ..Program::default()
-    };
-    Runs::of(&stores.iter().map(on).collect::<Vec<_>>(), stores.len())?.conclude()
+    }
 }
 
 /// Finds code that only another feature makes compile, and a missing feature of a dependency, such as `tokio/net`.
@@ -356,7 +374,7 @@ mod tests {
         };
         assert_eq!(names(&[]).unwrap().len(), PARTS.len());
         assert_eq!(names(&["lab", "faults-redis"]).unwrap(), ["faults-redis", "lab"]);
-        assert_eq!(names(&["torture"]).unwrap().len(), 9);
+        assert_eq!(names(&["torture"]).unwrap().len(), 11);
         assert!(names(&["redis"]).unwrap_err().contains("versions-redis"));
     }
 

@@ -29,7 +29,7 @@ const VIOLATIONS_SHOWN: usize = 20;
 /// Force random faults on programs and scripts that use locks, and judge the run
 #[derive(clap::Args)]
 pub(super) struct Torture {
-    /// local, postgres, etcd, zookeeper, kubernetes, redis, redlock, bucket, minio, seaweedfs or nginx: the lab starts the servers.
+    /// local, postgres, mysql, etcd, zookeeper, kubernetes, redis, redlock, bucket, minio, seaweedfs or nginx: the lab starts the servers.
     /// Or the URL of your own store: then only the clients and their connections get faults
     #[arg(long, value_name = "URL|KIND", env = "CERROJO_LAB_STORE", hide_env_values = true)]
     store: String,
@@ -45,6 +45,9 @@ pub(super) struct Torture {
     /// Instead of locks, torture jobs that five machines run once for each period or key
     #[arg(long, conflicts_with_all = ["shares", "html"])]
     once: bool,
+    /// For the project's own tests: the two lanes of client faults each have half of the kinds, so a round ends sooner
+    #[arg(long, hide = true, conflicts_with = "once")]
+    brief: bool,
     /// Also write a page, with a picture of the first violation
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -68,12 +71,14 @@ impl Torture {
         let shown = if let Store::Url(_) = store { "URL".to_owned() } else { store.to_string() };
         let (minutes, shares) = (self.minutes, if self.shares { " --shares" } else { "" });
         let once = if self.once { " --once" } else { "" };
+        let brief = if self.brief { " --brief" } else { "" };
         let command = format!(
-            "cerrojo-lab torture --store {shown}{shares}{once} --minutes {minutes} --seed {seed}"
+            "cerrojo-lab torture --store {shown}{shares}{once}{brief} --minutes {minutes} --seed {seed}"
         );
         let length = Duration::from_secs_f64(self.minutes * 60.0);
         interrupt::listen()?;
-        let plan = Plan { store, length, seed, has_shares: self.shares, command, keeps: self.keep };
+        let (has_shares, is_brief, keeps) = (self.shares, self.brief, self.keep);
+        let plan = Plan { store, length, seed, has_shares, is_brief, command, keeps };
         if self.once {
             let scheduled = once::run(&plan).map_err(failure)?;
             print_scheduled(&scheduled);

@@ -29,19 +29,26 @@ const TICKS: Duration = Duration::from_secs(1);
 /// Longer than the lab waits for a grant.
 const HOUR: Duration = Duration::from_secs(3600);
 
+/// Longer than the 10 s that a client of MySQL allows for the server's clock, which it reads in whole seconds.
+const BEYOND_MARGIN: Duration = Duration::from_secs(15);
+
 fn cases() -> Vec<Case> {
     let ahead = |kind, expected| Case::new(kind, expected).variant(AHEAD);
     let back = |kind| Case::new(kind, Expected::SAFE).variant(BACK);
     let by_clock = |kind| ahead(kind, Expected::TWO_HOLDERS).both_ways().chain([back(kind)]);
-    let by_clock = [Kind::Redlock, Kind::Redis, Kind::Postgres].into_iter().flat_map(by_clock);
+    let kinds = [Kind::Redlock, Kind::Redis, Kind::Postgres, Kind::MySql];
+    let by_clock = kinds.into_iter().flat_map(by_clock);
     by_clock.chain([ahead(Kind::ZooKeeper, Expected::SAFE)]).collect()
 }
 
 fn play(attempt: &Attempt<'_>) -> Play {
     let effect = match attempt.kind() {
         Kind::ZooKeeper => "ZooKeeper times sessions by a monotonic clock, so nothing changes.",
+        Kind::MySql if attempt.case.is(AHEAD) => {
+            "After a jump of more than 10 s, a new client can take a live lease for an old one."
+        }
         _ if attempt.case.is(AHEAD) => "A jump ahead ends the lease there, and nobody is told.",
-        Kind::Postgres => {
+        Kind::Postgres | Kind::MySql => {
             "A jump back is safe. A dead holder's lease ends one TTL after the next request."
         }
         _ => "A jump back is safe, but the lease of a dead holder blocks the lock for longer.",
@@ -105,12 +112,16 @@ struct Jump {
 
 /// Whether this is a jump back on a store that does not lengthen its leases by the jump.
 fn is_bounded(scene: &Scene<'_>) -> bool {
-    scene.case.is(BACK) && scene.case.lock.kind() == Kind::Postgres
+    scene.case.is(BACK) && matches!(scene.case.lock.kind(), Kind::Postgres | Kind::MySql)
 }
 
 fn hold_and_jump(scene: &Scene<'_>, first: &mut Actor<'_>, clock: &Clock<'_>) -> Play<Jump> {
-    let (asked, length) =
-        (Instant::now(), if is_bounded(scene) { HOUR } else { scene.ttl + scene.ttl / 2 });
+    let length = match scene.case.lock.kind() {
+        _ if is_bounded(scene) => HOUR,
+        Kind::MySql => scene.ttl + BEYOND_MARGIN,
+        _ => scene.ttl + scene.ttl / 2,
+    };
+    let asked = Instant::now();
     first.acquire()?;
     first.read()?;
     let (way, sign) = if scene.case.is(AHEAD) { (AHEAD, 1) } else { (BACK, -1) };

@@ -2,24 +2,28 @@
 
 use std::io;
 
-use cerrojo_testbed::{Direction, PostgresServer, RedisServer};
+use cerrojo_testbed::{Direction, MySqlServer, PostgresServer, RedisServer};
 
 use super::harness::{
     Actor, Attempt, Case, Expected, LONG_TTL, Nodes, Play, Scenario, Scene, contest, init_store,
     postgres_url, replicate_by_proxy, watching,
 };
-use crate::servers::Kind;
+use crate::servers::{Kind, MySql};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "failover",
     sentence: "An asynchronous replica is promoted before it has received the grant.",
     cases: || {
         let case = |kind| Case::new(kind, Expected::TWO_HOLDERS).both_ways();
-        [Kind::Redis, Kind::Postgres].into_iter().flat_map(case).collect()
+        [Kind::Redis, Kind::Postgres, Kind::MySql].into_iter().flat_map(case).collect()
     },
     ttl: |_| LONG_TTL,
     programs: &[],
-    play: |attempt| if attempt.kind() == Kind::Redis { redis(attempt) } else { postgres(attempt) },
+    play: |attempt| match attempt.kind() {
+        Kind::Redis => redis(attempt),
+        Kind::MySql => mysql(attempt),
+        _ => postgres(attempt),
+    },
 };
 
 const PRIMARY: &str = "primary";
@@ -53,6 +57,18 @@ fn stop_receiving(scene: &Scene<'_>, replica: &PostgresServer) -> io::Result<()>
     replica.superuser_sql("ALTER SYSTEM SET primary_conninfo = ''; SELECT pg_reload_conf()")?;
     let receivers = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'walreceiver'";
     scene.await_that("the end of replication", || Ok(replica.superuser_sql(receivers)? == "0"))
+}
+
+fn mysql(attempt: &Attempt<'_>) -> Play {
+    let like = MySqlServer::builder().binary_log();
+    let primary = attempt.own(PRIMARY, like.start()?, MySqlServer::log);
+    MySql::init(&primary)?;
+    let replica = attempt.own(REPLICA, primary.replica()?, MySqlServer::log);
+    let about = "Tokens come from the server's clock, so a fence refuses the first holder.";
+    let scene = &attempt.begin(&[PRIMARY, REPLICA], &[SCENARIO.sentence, about])?;
+    let url = MySql::url_at(&[primary.port(), replica.port()]);
+    let promote = || primary.kill().and_then(|()| replica.promote());
+    story(scene, &[url.clone(), url], || replica.stop_replicating(), promote)
 }
 
 /// The URLs are for before and after the failover.

@@ -16,6 +16,8 @@ pub enum Kind {
     Local,
     /// One PostgreSQL server.
     Postgres,
+    /// One server of MariaDB, or of MySQL if that is the first `mysqld` on the PATH.
+    MySql,
     /// Three members of etcd.
     Etcd,
     /// Three ZooKeeper servers.
@@ -30,9 +32,10 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, the fenced ones first.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Local,
         Self::Postgres,
+        Self::MySql,
         Self::Etcd,
         Self::ZooKeeper,
         Self::Kubernetes,
@@ -60,6 +63,12 @@ impl Kind {
         match self {
             Self::Local => &[],
             Self::Postgres => &[("postgres", "postgresql"), ("cc", "gcc")],
+            Self::MySql => &[
+                ("mariadbd", "mariadb-server-core"),
+                ("mariadb-install-db", "mariadb-server-core"),
+                ("mariadb", "mariadb-client-core"),
+                ("cc", "gcc"),
+            ],
             Self::Etcd | Self::Kubernetes => &[("etcd", "etcd-server"), ("etcdctl", "etcd-client")],
             Self::ZooKeeper => &[("zkServer.sh", "zookeeper"), ("cc", "gcc")],
             Self::Redis | Self::Redlock => &[("redis-server", "redis-server"), ("cc", "gcc")],
@@ -72,6 +81,7 @@ impl fmt::Display for Kind {
         f.pad(match self {
             Self::Local => "local",
             Self::Postgres => "postgres",
+            Self::MySql => "mysql",
             Self::Etcd => "etcd",
             Self::ZooKeeper => "zookeeper",
             Self::Kubernetes => "kubernetes",

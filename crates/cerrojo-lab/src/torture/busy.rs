@@ -141,6 +141,7 @@ struct Lanes<'a> {
     site: &'a Site,
     crew: &'a Crew,
     seed: u64,
+    is_brief: bool,
     end: Deadline,
     counts: Mutex<Counts>,
     /// The first failure ends all lanes.
@@ -153,7 +154,8 @@ impl<'a> Lanes<'a> {
         let kinds = kinds.chain(ServerFault::ALL.map(FaultKind::Server));
         let counts = kinds.map(|kind| (kind, site.can(kind).then_some(0)));
         let (counts, end) = (Mutex::new(counts.collect()), Deadline::after(plan.length));
-        Self { stage, site, crew, seed: plan.seed, end, counts, failure: OnceLock::new() }
+        let Plan { seed, is_brief, .. } = *plan;
+        Self { stage, site, crew, seed, is_brief, end, counts, failure: OnceLock::new() }
     }
 
     fn run(self) -> (Counts, Option<Failure>) {
@@ -193,7 +195,8 @@ impl<'a> Lanes<'a> {
     }
 
     fn of_clients(&self, lane: u64, workers: &[Mutex<Worker>]) {
-        let forced = self.force_all(&ClientFault::round(), FaultKind::Client, lane, |fault| {
+        let kinds = if self.is_brief { ClientFault::half(lane) } else { ClientFault::round() };
+        let forced = self.force_all(&kinds, FaultKind::Client, lane, |fault| {
             let worker = workers.get(fault.target(workers.len())).ok_or(io::ErrorKind::NotFound)?;
             client_faults::force(self.stage, &mut crew::take(worker), fault, self.crew.locks)
         });

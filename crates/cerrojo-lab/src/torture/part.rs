@@ -20,6 +20,8 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
     /// Whether the busy locks also get readers and permits.
     pub(crate) has_shares: bool,
+    /// Whether the lanes of clients share one round of faults, so that a run can end sooner.
+    pub(crate) is_brief: bool,
     pub(crate) command: String,
     /// Whether to keep the histories and the logs of a run that finds nothing.
     pub(crate) keeps: bool,

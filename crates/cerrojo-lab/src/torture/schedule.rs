@@ -52,6 +52,11 @@ impl ClientFault {
     pub(super) fn round() -> Vec<Self> {
         Self::ALL.into_iter().chain([Self::HoldPacket; 2]).collect()
     }
+
+    /// Every second kind. Two lanes that follow each other have all kinds between them.
+    pub(super) fn half(lane: u64) -> Vec<Self> {
+        Self::ALL.into_iter().skip(usize::from(lane.is_multiple_of(2))).step_by(2).collect()
+    }
 }
 
 impl ServerFault {

@@ -108,8 +108,7 @@ fn way(fault: &Fault) -> Way {
 fn move_clock(stage: &Stage, site: &Site, server: usize, fault: &Fault) -> io::Result<()> {
     let Some(servers) = site.servers() else { return Ok(()) };
     let on: Vec<_> = servers.names().into_iter().skip(server).take(1).collect();
-    // A bucket's clients allow for a jump of 10 s.
-    let has_wall_clock_leases = servers.leader()?.is_none() && !site.is_bucket();
+    let has_wall_clock_leases = servers.leader()?.is_none() && !site.has_clock_margin();
     let away_ns = fault.ahead_ns.clamp(-JUMP_NS_MAX, JUMP_NS_MAX);
     for (ahead_ns, is_ahead, rest) in
         [(away_ns, away_ns > 0, fault.length / 2), (0, away_ns < 0, Duration::ZERO)]

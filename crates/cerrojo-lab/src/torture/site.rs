@@ -151,8 +151,13 @@ impl Site {
     }
 
     /// Whether it is the lab's own bucket.
-    pub(super) fn is_bucket(&self) -> bool {
+    fn is_bucket(&self) -> bool {
         self.servers().is_some() && ["gs:", "s3:"].iter().any(|it| self.plain_url().starts_with(it))
+    }
+
+    /// Whether its clients allow for a jump of 10 s in the server's clock.
+    pub(super) fn has_clock_margin(&self) -> bool {
+        self.is_bucket() || self.plain_url().starts_with("mysql:")
     }
 
     /// Whether it is the lab's own lock servers.
@@ -321,6 +326,9 @@ fn bounds_of(url: &str) -> Bounds {
     } else if is(&["kubernetes"]) {
         // A dead waiter rests for 5 s, and then has 2 s to answer a call.
         Bounds { silent_waiter_ms: 7000, ..of_records }
+    } else if is(&["mysql:", "mariadb:"]) {
+        // A dead waiter rests for 6.25 s, and then has 2.5 s to answer a call.
+        Bounds { silent_waiter_ms: 9000, ..of_records }
     } else if is(&["s3:", "gs:", "az:", "file:"]) {
         // A dead waiter rests for 17.5 s, and then has 7 s to answer a call.
         Bounds { hand_off_ms: 7000, silent_waiter_ms: 25_000, ..of_records }

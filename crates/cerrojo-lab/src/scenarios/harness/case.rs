@@ -129,6 +129,7 @@ impl ValueEnum for Lock {
         &[
             Self::Ours(Kind::Local),
             Self::Ours(Kind::Postgres),
+            Self::Ours(Kind::MySql),
             Self::Ours(Kind::Etcd),
             Self::Ours(Kind::ZooKeeper),
             Self::Ours(Kind::Kubernetes),
