@@ -69,5 +69,6 @@ pub(crate) fn a_script_makes_a_guarded_transaction([script]: [&str; 1]) {
     let run = "CERROJO_STORE=mysql://app:secret@db.example/app cerrojo run account/7 -- sh book.sh";
     site.run(run, 0);
     assert!(site.run(&as_overtaken(run), 1).contains("1690"));
+    assert!(site.run(&run.replace(" run ", " run --shared "), 1).contains("1690"));
     assert_eq!(server.sql("SELECT balance FROM account").unwrap(), "90");
 }

@@ -1,12 +1,12 @@
 //! The set-up, the rights, the logins and TLS.
 
 use cerrojo::{Break, ErrorKind, Locker, Once, backend::mysql::MySql};
-use cerrojo_testbed::{Certificates, MySqlServer};
-use cerrojo_tests::{Outcome, check_error, granted};
+use cerrojo_testbed::{Certificates, Direction, MySqlServer};
+use cerrojo_tests::{Outcome, check_error, granted, millis, soon};
 use futures_util::future::try_join_all;
 use libtest_mimic::Trial;
 
-use crate::site::{BOTH, JOB, Site, USUAL, alone, lasting, on, open};
+use crate::site::{BOTH, JOB, Site, USUAL, alone, lasting, on, open, url_of};
 
 const PAGE: &str = include_str!("../../../../docs/backends/mysql.md");
 
@@ -20,6 +20,8 @@ pub(crate) fn tests() -> Vec<Trial> {
     let usual = on!(
         USUAL,
         the_manuals_grants_are_enough_and_each_is_needed,
+        a_login_may_take_longer_than_a_call,
+        a_silent_server_does_not_hold_up_the_next_one,
         each_mistake_of_a_first_start_is_explained
     );
     [own, both, usual].into_iter().flatten().collect()
@@ -190,4 +192,17 @@ async fn both_password_plugins_work_over_each_transport() -> Outcome {
         refusal(&tcp, &["plugin is not supported"]).await?;
     }
     Ok(())
+}
+
+/// With the default mode, the client first learns that the server has no TLS. So the login takes four answers.
+async fn a_login_may_take_longer_than_a_call(site: Site) -> Outcome {
+    site.proxy.delay(Direction::ToClient, millis(1_400))?;
+    Ok(MySql::connect(&url_of(&site.database, site.proxy.port())).await.map(drop)?)
+}
+
+/// The silent one would get two minutes.
+async fn a_silent_server_does_not_hold_up_the_next_one(site: Site) -> Outcome {
+    site.proxy.hold(Direction::ToClient)?;
+    let url = site.url_at(site.server.port()).replace('@', &format!("@{},", site.proxy.address()));
+    Ok(soon("the next server", MySql::connect(&url.replace("40000", "60000"))).await?.map(drop)?)
 }

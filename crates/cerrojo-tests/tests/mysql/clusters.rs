@@ -8,7 +8,7 @@ use cerrojo::{
 };
 use cerrojo_testbed::{GaleraCluster, MySqlServer};
 use cerrojo_tests::{
-    LONG, Outcome, check_error, goes_on, granted, is_lost, kind, let_go, ttl, until,
+    LONG, Outcome, check_error, eventually, goes_on, granted, is_lost, kind, let_go, ttl, until,
 };
 use futures_util::future::try_join_all;
 use libtest_mimic::Trial;
@@ -28,6 +28,8 @@ pub(crate) fn tests() -> Vec<Trial> {
         GaleraCluster::PROGRAMS,
         galera_excludes_and_guards_with_a_writer_on_each_node,
         galera_goes_on_without_one_node_and_grants_nothing_without_two,
+        a_client_leaves_a_galera_node_that_answers_but_does_not_serve,
+        a_guard_on_a_galera_node_that_is_behind_waits_for_the_grant,
     ));
     tests
 }
@@ -182,4 +184,46 @@ async fn galera_goes_on_without_one_node_and_grants_nothing_without_two() -> Out
     })
     .await?;
     is_lost(&guard).await
+}
+
+// Proves: short-outage
+async fn a_client_leaves_a_galera_node_that_answers_but_does_not_serve() -> Outcome {
+    let (cluster, database, _) = galera().await?;
+    let (url, mut first) = (
+        url_with(&database, &Vec::from_iter(cluster.nodes())),
+        admin(&cluster.nodes()[0], &database).await?,
+    );
+    for fault in
+        ["FLUSH TABLES WITH READ LOCK", "SET GLOBAL wsrep_provider_options = 'gmcast.isolate=1'"]
+    {
+        first.query_drop("UNLOCK TABLES").await?;
+        let guard = Locker::new(open(&url).await?).acquire(JOB).ttl(ttl(18_000)).wait(LONG).await?;
+        first.query_drop(fault).await?;
+        goes_on(&guard).await?;
+        let_go(guard).await?;
+        let new = Locker::new(MySql::connect(&url).await?);
+        new.acquire(JOB).wait(LONG).await?.release().await?;
+    }
+    Ok(())
+}
+
+async fn a_guard_on_a_galera_node_that_is_behind_waits_for_the_grant() -> Outcome {
+    let (cluster, database, stores) = galera().await?;
+    let behind = &cluster.nodes()[1];
+    let (mut backup, connection) =
+        (admin(behind, &database).await?, admin(behind, &database).await?);
+    backup.query_drop("FLUSH TABLES WITH READ LOCK").await?;
+    let guard = Locker::new(stores[0].clone()).acquire(JOB).ttl(ttl(LASTING_MS)).await?;
+    let resume = async {
+        let waits = "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE 'START TRANSACTION%'";
+        eventually("it waits", || Ok(behind.sql(waits)? == "1")).await?;
+        Ok(backup.query_drop("UNLOCK TABLES").await?)
+    };
+    let (transaction, ()) = tokio::try_join!(
+        async { Outcome::Ok(stores[0].transaction(&guard, connection).await?) },
+        resume
+    )?;
+    let mut connection = transaction.commit().await?;
+    assert_eq!(connection.query_first("SELECT @@wsrep_sync_wait").await?, Some(0));
+    Ok(())
 }

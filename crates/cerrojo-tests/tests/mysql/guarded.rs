@@ -5,8 +5,9 @@ use std::error::Error as _;
 use cerrojo::{Claim, ErrorKind, Locker, Share, backend::mysql::MySql, fence::Stale, spi::Lease};
 use cerrojo_testbed::Direction;
 use cerrojo_tests::{
-    LONG, Outcome, check_error, eventually, goes_on, granted, kind, soon, ttl, until,
+    LONG, Outcome, check_error, eventually, goes_on, granted, kind, millis, soon, ttl, until,
 };
+use futures_util::future::try_join_all;
 use libtest_mimic::Trial;
 use mysql_async::{Conn, Pool, PoolOpts, TxOpts, prelude::Queryable};
 
@@ -29,6 +30,8 @@ pub(crate) fn tests() -> Vec<Trial> {
         USUAL,
         the_next_transaction_settles_a_commit_without_an_answer,
         a_release_and_a_break_wait_for_the_open_transaction,
+        a_far_holder_renews_beside_an_open_transaction,
+        waiters_behind_open_transactions_leave_connections_for_renewals,
         one_transaction_after_another_does_not_keep_a_broken_lock,
         a_claim_and_a_connection_of_another_store_are_refused,
         a_record_that_was_deleted_by_hand_leaves_no_grant_behind,
@@ -246,6 +249,51 @@ async fn a_release_and_a_break_wait_for_the_open_transaction(site: Site) -> Outc
         Some(ErrorKind::Lost)
     );
     Ok(())
+}
+
+/// A connection with an open transaction, under a grant of this name that soon ends.
+async fn stuck(site: &Site, store: &MySql, name: &str, share: Share) -> Outcome<Conn> {
+    let guard = Locker::new(store.clone()).acquire(name).share(share).ttl(ttl(3_000)).await?;
+    let (statement, mut connection) = (store.guard_statement(&guard)?, site.connection().await?);
+    connection.query_drop("START TRANSACTION").await?;
+    connection.exec_drop(statement.sql(), statement.parameters().to_vec()).await?;
+    statement.check(connection.affected_rows())?;
+    guard.detach().await?;
+    Ok(connection)
+}
+
+/// One read takes longer than the time for which the engine remembers the open transaction.
+async fn a_far_holder_renews_beside_an_open_transaction(site: Site) -> Outcome {
+    let (far, share) = (site.proxied().await?, "1/3".parse()?);
+    let mut lease = granted(&far, &request(share, LASTING_MS)).await?;
+    let _open = stuck(&site, &site.direct().await?, JOB, share).await?;
+    until_ended(&far, 1).await?;
+    site.proxy.delay(Direction::ToClient, millis(600))?;
+    Ok(lease.renew().await?)
+}
+
+// Proves: bounded-cost
+async fn waiters_behind_open_transactions_leave_connections_for_renewals(site: Site) -> Outcome {
+    let (store, locks, mut open) = (site.direct().await?, site.locker().await?, Vec::new());
+    let names = Vec::from_iter((0..12).map(|number| format!("name/{number}")));
+    for name in &names {
+        open.push(stuck(&site, &store, name, Share::Exclusive).await?);
+    }
+    let wait = |(locks, name): (Locker<_>, String)| async move {
+        locks.acquire(name).wait(LONG * 3).await
+    };
+    let waiting = tokio::spawn(try_join_all(std::iter::repeat(locks).zip(names).map(wait)));
+    let waits = "SELECT COUNT(*) FROM information_schema.processlist WHERE db = DATABASE() AND info LIKE 'SELECT 1 %FOR UPDATE%' \
+                 AND info NOT LIKE '%NOWAIT%'";
+    let mut counts = Vec::new();
+    eventually("they are seen to wait 20 times", || {
+        counts.extend(Some(site.sql(waits)?.parse::<u32>()?).filter(|count| *count > 0));
+        Ok(counts.len() == 20)
+    })
+    .await?;
+    assert!(counts.iter().all(|count| *count <= 2), "{counts:?}");
+    drop(open);
+    Ok(soon("all enter", waiting).await??.map(drop)?)
 }
 
 async fn one_transaction_after_another_does_not_keep_a_broken_lock(site: Site) -> Outcome {

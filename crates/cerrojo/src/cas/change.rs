@@ -32,7 +32,7 @@ use crate::{
 /// How long a holder waits for another call on its name. Then it goes on without the version that the client remembers.
 const HOLDERS_WAIT: Duration = Duration::from_secs(1);
 
-/// If the store keeps a holder in because of its open transaction, leases that have ended count as held for this much longer.
+/// If the store keeps a holder in because of its open transaction, leases that have ended count as held for the rest of the call, and for this much longer.
 /// Meanwhile requests are refused or join the queue, and the other holders renew.
 const GUARDED_FOR: Duration = Duration::from_millis(500);
 
@@ -105,6 +105,8 @@ struct Change<'a, R: Records, T> {
     must_look: bool,
     has_looked: bool,
     may_have_written: bool,
+    /// The store has refused to remove a holder, because of its open transaction.
+    is_guarded: bool,
     /// Why the last write was refused, if it was.
     refusal: Option<Cause>,
 }
@@ -142,6 +144,7 @@ impl<R: Records> Store<R> {
             must_look: false,
             has_looked: false,
             may_have_written: false,
+            is_guarded: false,
             refusal: None,
         };
         loop {
@@ -176,6 +179,9 @@ impl<R: Records, T> Change<'_, R, T> {
             {
                 return Ok(Some(changed));
             }
+        }
+        if self.is_guarded {
+            known.view.watch.prolong(GUARDED_FOR);
         }
         let mut draft = Draft::new(self.name, &known.view, self.store.id);
         draft.may_have_written = self.may_have_written;
@@ -251,9 +257,7 @@ impl<R: Records, T> Change<'_, R, T> {
             known.view.has_write_under_way = was_under_way || error.is_unclear();
             self.may_have_written |= error.is_unclear();
             self.refusal = Some(error.cause);
-            if error.is_guarded {
-                known.view.watch.prolong(GUARDED_FOR);
-            }
+            self.is_guarded |= error.is_guarded;
             // Refused or never sent: a look would fail in the same way.
             self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
         })?;

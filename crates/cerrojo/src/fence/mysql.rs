@@ -66,8 +66,13 @@ impl FenceTable {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Invalid`] for another name.
+    /// [`ErrorKind::Invalid`] for another name, or a database with `?` in its name.
     pub fn named(database: &str, table: &str) -> Result<Self> {
+        if database.is_empty() || database.contains('?') {
+            return Err(invalid(format!(
+                "the database {database:?} must have a name without `?`, which marks a parameter"
+            )));
+        }
         Ok(Self {
             table: format!("{}.{}", quoted(database), quoted_table(table).map_err(invalid)?),
         })

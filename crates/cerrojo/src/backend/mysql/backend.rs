@@ -8,7 +8,7 @@ use crate::{
     cas::{Engine, EngineLease, forward::forward_to_engine},
 };
 
-/// Fenced locks in a table of MySQL or MariaDB. Clones share their connections: at most 8, unless the URL says otherwise.
+/// Fenced locks in a table of MySQL or MariaDB. Clones share their connections: at most 8 on each runtime, unless the URL says otherwise.
 #[derive(Clone)]
 pub struct MySql(pub(super) Engine<Table>);
 

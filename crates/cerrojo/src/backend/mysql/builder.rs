@@ -1,6 +1,6 @@
 //! Opens the store that a URL names, or makes its table.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
     backend::MySql,
@@ -81,7 +81,7 @@ impl Builder {
     ///
     /// May be dropped at any time.
     pub async fn connect(self) -> Result<MySql> {
-        open(Table::new(Pool::new(self.config().map_err(|why| wrong(&why))?))).await
+        open(&Pool::new(self.config().map_err(|why| wrong(&why))?)).await
     }
 
     /// Makes the table unless it is there, grants the rights on it, and opens the store. The database must exist.
@@ -99,7 +99,7 @@ impl Builder {
     pub async fn init(self) -> Result<MySql> {
         let (sql, pool) = (self.init_sql()?, Pool::new(self.config().map_err(|why| wrong(&why))?));
         if self.accounts.is_empty() {
-            match open(Table::new(pool.clone())).await {
+            match open(&pool).await {
                 Err(error) if error.kind() == ErrorKind::Invalid => {}
                 answer => return answer,
             }
@@ -115,7 +115,7 @@ impl Builder {
         };
         let settings = &pool.config.settings;
         settings.patience().repeat(make).await.map_err(|error| error.at(&settings.url))?;
-        open(Table::new(pool)).await
+        open(&pool).await
     }
 
     /// The SQL that [`Builder::init`] would run, for an administrator to read and apply. Does no I/O.
@@ -141,8 +141,9 @@ impl Builder {
     }
 }
 
-async fn open(table: Table) -> Result<MySql> {
-    let config = &table.rows.pool.config;
+/// A node of Galera may take a login, and then refuse the first read. So each server gets a try.
+async fn open(pool: &Arc<Pool>) -> Result<MySql> {
+    let config = &pool.config;
     let settings = Settings {
         poll: Some(POLL),
         answer_limit: Some(PAUSE_MAX.max(config.poll) + ANSWER_TIME),
@@ -151,7 +152,14 @@ async fn open(table: Table) -> Result<MySql> {
         floor_lasts: FLOOR_LASTS,
         ..config.settings.clone()
     };
-    Engine::connect(table, settings).await.map(MySql)
+    let mut others = config.servers.iter().skip(1);
+    loop {
+        pool.get_ready().await.map_err(|error| error.at(&settings.url))?;
+        match Engine::connect(Table::new(Arc::clone(pool)), settings.clone()).await {
+            Err(error) if error.kind() == ErrorKind::Unavailable && others.next().is_some() => {}
+            answer => return answer.map(MySql),
+        }
+    }
 }
 
 fn wrong(why: &str) -> Error {

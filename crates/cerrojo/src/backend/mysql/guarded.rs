@@ -173,25 +173,30 @@ impl MySql {
             }
             _ => ("", guard.filled_in(&guard.sql)),
         };
+        // Another node of Galera may not have the grant yet.
+        let (own_wait, wait) = match rows.pool.is_galera() {
+            true => (", ', wsrep_sync_wait = ', @@wsrep_sync_wait", ", wsrep_sync_wait = 3"),
+            false => ("", ""),
+        };
         // Without autocommit, a statement that follows a rollback by the server is not committed, and `commit` misses the savepoint.
         let sql = format!(
-            "SELECT @@autocommit + 0, @@wait_timeout; SET autocommit = 0, wait_timeout = 2; START TRANSACTION{mode}; \
-             SAVEPOINT cerrojo_guard; {enter}; SET wait_timeout = COALESCE((SELECT ttl_secs {row}), 2)"
+            "SELECT CONCAT('SET autocommit = ', @@autocommit + 0, ', wait_timeout = ', @@wait_timeout{own_wait}); \
+             SET autocommit = 0, wait_timeout = 2{wait}; START TRANSACTION{mode}; SAVEPOINT cerrojo_guard; {enter}; \
+             SET wait_timeout = COALESCE((SELECT ttl_secs {row}), 2)"
         );
-        let settings = guard.send(&rows, &mut *session, &sql).await?.rows.into_iter().next();
-        let (autocommit, secs): (u64, u64) =
-            settings.and_then(|row| columns(row).ok()).unwrap_or((1, 28_800));
-        Ok(GuardedTransaction {
-            session,
-            rows,
-            restore: format!("SET autocommit = {autocommit}, wait_timeout = {secs}"),
-        })
+        let first = guard.send(&rows, &mut *session, &sql).await?.rows.into_iter().next();
+        let restore = first
+            .ok_or_else(|| "the server has not told its settings".to_owned().into())
+            .and_then(columns);
+        let restore = restore.map_err(|error| error.at(&rows.pool.config.settings.url))?;
+        Ok(GuardedTransaction { session, rows, restore })
     }
 
     /// Guards a transaction that you have just begun. This must be its first statement, before any read and any savepoint.
     ///
     /// Use it for several locks, always in the same order, or to get the driver's own transaction type. Unlike
     /// [`MySql::transaction`], it sets no time limit for a frozen client, and leaves a reader's transaction writable.
+    /// On another node of Galera than the lock's, the session needs `wsrep_sync_wait = 3`.
     /// **Stop at the first error of any statement:** after a deadlock, the server runs the following ones without the guard.
     ///
     /// # Errors
@@ -279,12 +284,12 @@ impl GuardStatement {
         filled_in(sql, &[&name, &self.claim.token.get(), &store, &share])
     }
 
-    /// Sends statements with the guard. A writer's guard changes a row, and a reader's returns one with a single column.
+    /// Sends statements with the guard. A writer's guard changes a row. A reader's returns one, after that with the settings.
     async fn send(&self, rows: &Rows, to: &mut impl Queryable, sql: &str) -> Result<Answers> {
         let settings = &rows.pool.config.settings;
         let entering = async {
             let answers = send(to, sql).await?;
-            match answers.changed_rows > 0 || answers.rows.iter().any(|row| row.len() == 1) {
+            match answers.changed_rows > 0 || answers.rows.len() > 1 {
                 true => Ok(Ok(answers)),
                 false => self.refusal(rows, to).await.map(Err),
             }

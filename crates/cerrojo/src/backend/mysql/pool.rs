@@ -1,7 +1,12 @@
-//! A bounded number of connections, and one request on any of them.
+//! A bounded number of connections, the server that they lead to, and one request on any of them.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use mysql_async::from_row_opt;
 use tokio::{
     runtime::{self, Handle},
@@ -11,12 +16,12 @@ use tokio::{
 use super::{
     config::{Config, Server},
     error::{DUPLICATE, of_request},
-    session::{self, Session},
+    session::{self, Opened, Session},
 };
 use crate::{
     clock::{self, Instant},
     net::{
-        mysql::{Answers, code_of, is_busy, send},
+        mysql::{Answers, ROW_IS_LOCKED, code_of, is_busy, send},
         request::{Answer, Cause, RequestError},
     },
     runtime::{
@@ -28,6 +33,8 @@ use crate::{
 
 /// A connection that has been idle for longer is not used again: a firewall may have forgotten it.
 const IDLE_MAX: Duration = Duration::from_secs(120);
+/// How long a server has to itself, before the next one is tried beside it.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// A transaction is one request, but stays open if one of its statements fails. Then the server waits only 2 s for a frozen client.
 /// After a rollback in the middle, the savepoint is gone, and so the rest is not committed.
@@ -37,7 +44,6 @@ const ROLLBACK: &str = "ROLLBACK; SET autocommit = 1, wait_timeout = DEFAULT";
 
 pub(super) struct Pool {
     pub(super) config: Config,
-    turns: Arc<Semaphore>,
     state: Mutex<State>,
     process: Process,
 }
@@ -45,7 +51,9 @@ pub(super) struct Pool {
 #[derive(Default)]
 struct State {
     /// The latest last.
-    idle: Vec<Idle>,
+    idle: Vec<Link>,
+    /// Each runtime has its own limit, so the calls of one that stands still or ends hold up no other.
+    limits: HashMap<runtime::Id, Weak<Semaphore>>,
     /// The index of the server to try first.
     server: usize,
     lacks_tls: bool,
@@ -54,19 +62,27 @@ struct State {
     warned_of: Vec<String>,
 }
 
-struct Idle {
+struct Link {
     session: Session,
+    server: usize,
     /// Only this runtime sees the events of its socket.
     runtime: runtime::Id,
-    since: Instant,
+    used_at: Instant,
 }
 
 /// A connection for one request.
-struct Turn<'a> {
-    pool: &'a Pool,
-    session: Session,
-    runtime: runtime::Id,
+struct Turn {
+    link: Link,
     _permit: OwnedSemaphorePermit,
+}
+
+/// Statements that commit together. Each ends with a semicolon.
+pub(super) struct Transaction<'a> {
+    pub(super) sql: &'a str,
+    /// A query that counts one row if the transaction was made. Only Galera needs it: see [`send`].
+    pub(super) check: &'a str,
+    /// It locks rows that a guarded transaction may have. Any other wait that times out means that the server is blocked.
+    pub(super) may_be_guarded: bool,
 }
 
 /// Why a request has failed, with the server's code if it has sent one.
@@ -89,148 +105,192 @@ impl From<Failure> for RequestError {
 
 impl Pool {
     pub(super) fn new(config: Config) -> Arc<Self> {
-        let turns = Semaphore::new(config.connections).into();
-        Arc::new(Self { config, turns, state: Mutex::default(), process: Process::this() })
+        Arc::new(Self { config, state: Mutex::default(), process: Process::this() })
+    }
+
+    pub(super) fn is_galera(&self) -> bool {
+        self.state.lock().is_galera
+    }
+
+    /// Makes a connection unless there is one. A server gets twice the time of a call for that.
+    pub(super) async fn get_ready(self: &Arc<Self>) -> Answer<()> {
+        self.take_turn().await.map(|turn| self.keep(turn.link))
     }
 
     /// Sends statements that each commit by themselves. It has no time limit of its own.
     pub(super) async fn run(self: &Arc<Self>, sql: &str) -> Result<Answers, Failure> {
-        self.take_turn().await?.request(sql, None).await
+        self.request(self.take_turn().await?, sql, None).await
     }
 
-    /// Sends statements as one transaction, with its commit. Each must end with a semicolon. Returns whether it has changed a row.
-    ///
-    /// On Galera a success does not tell that: see [`send`]. There, `check` follows the commit, and has to count one row.
-    pub(super) async fn run_together(
+    /// Sends a transaction with its commit. Returns whether it has changed a row.
+    pub(super) async fn commit(
         self: &Arc<Self>,
-        sql: &str,
-        check: &str,
+        transaction: &Transaction<'_>,
     ) -> Result<bool, Failure> {
-        let turn = self.take_turn().await?;
-        if !self.state.lock().is_galera {
-            return Ok(turn
-                .request(&format!("{BEGIN} {sql} {COMMIT}"), Some(ROLLBACK))
-                .await?
-                .changed_rows
-                > 0);
-        }
+        let (turn, is_galera) = (self.take_turn().await?, self.is_galera());
+        let sql = format!(
+            "{BEGIN} {} {COMMIT} {}",
+            transaction.sql,
+            if is_galera { transaction.check } else { "" }
+        );
         let unknown = |why: String| RequestError::new(Cause::Overloaded, why).into();
-        match turn.request(&format!("{BEGIN} {sql} {COMMIT} {check}"), Some(ROLLBACK)).await {
-            Ok(answers) if answers.changed_rows == 0 => Ok(false),
+        match self.request(turn, &sql, Some(transaction)).await {
+            Ok(answers) if !is_galera || answers.changed_rows == 0 => Ok(answers.changed_rows > 0),
             Ok(mut answers) => match answers.rows.pop().map(from_row_opt::<u64>) {
                 Some(Ok(1)) => Ok(true),
                 _ => Err(unknown("the write was replaced at once, or rolled back".to_owned())),
             },
             // The node may have lost its quorum only after the commit.
-            Err(failure) if failure.error.cause == Cause::Unreachable => {
+            Err(failure) if is_galera && failure.error.cause == Cause::Unreachable => {
                 Err(unknown(failure.error.to_string()))
             }
             Err(failure) => Err(failure),
         }
     }
 
-    /// Closes the idle connections, so that the next request looks for a server again.
+    /// Closes the idle connections, so that the next request checks its server again.
     pub(super) fn forget_connections(&self) {
         let idle = std::mem::take(&mut self.state.lock().idle);
         drop(idle);
     }
 
-    async fn take_turn(self: &Arc<Self>) -> Answer<Turn<'_>> {
-        let runtime = Handle::try_current().map_err(|error| error.to_string())?.id();
-        let permit = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| ended())?;
-        let (session, _permit) = match self.take_idle(runtime) {
-            Some(session) => (session, permit),
-            None => self.connect(runtime, permit).await?,
+    /// Only a conflict leaves the connection in use. Any other failure, or no answer in time, has probably hit the other
+    /// connections too. So the next request makes a new one, and tries the next server first.
+    async fn request(
+        &self,
+        mut turn: Turn,
+        sql: &str,
+        transaction: Option<&Transaction<'_>>,
+    ) -> Result<Answers, Failure> {
+        let (server, connection) = (turn.link.server, &mut *turn.link.session);
+        let failed = OnDrop::new(|| {
+            self.pass_over(server);
+            self.forget_connections();
+        });
+        let answer = send(connection, sql).await;
+        let is_usable = match &answer {
+            Ok(_) => true,
+            Err(error) => {
+                let is_conflict = match code_of(error) {
+                    Some(code) if ROW_IS_LOCKED.contains(&code) => {
+                        transaction.is_some_and(|it| it.may_be_guarded)
+                    }
+                    code => is_busy(error) || code == Some(DUPLICATE),
+                };
+                is_conflict && (transaction.is_none() || send(connection, ROLLBACK).await.is_ok())
+            }
         };
-        Ok(Turn { pool: self, session, runtime, _permit })
-    }
-
-    /// If this runtime has no connection, it makes room for one.
-    fn take_idle(&self, runtime: runtime::Id) -> Option<Session> {
-        let idle = &mut self.state.lock().idle;
-        idle.retain(|it| Instant::now().since(it.since) < IDLE_MAX);
-        let own = idle.iter().rposition(|it| it.runtime == runtime);
-        if own.is_none() && idle.len() > self.turns.available_permits() {
-            idle.remove(0);
+        failed.run_if(!is_usable);
+        if is_usable {
+            self.keep(turn.link);
         }
-        own.map(|index| idle.remove(index).session)
+        answer.map_err(|error| Failure { code: code_of(&error), error: of_request(&error) })
     }
 
-    fn keep(&self, session: Session, runtime: runtime::Id) {
-        self.state.lock().idle.push(Idle { session, runtime, since: Instant::now() });
-    }
-
-    /// Connects in a task. On a slow link that takes longer than one call, and then serves the next one.
-    async fn connect(
-        self: &Arc<Self>,
-        runtime: runtime::Id,
-        permit: OwnedSemaphorePermit,
-    ) -> Answer<(Session, OwnedSemaphorePermit)> {
+    async fn take_turn(self: &Arc<Self>) -> Answer<Turn> {
+        if self.process.is_forked() {
+            return Err(RequestError::invalid(
+                "a forked child cannot use its parent's connections: open the store again",
+            ));
+        }
+        let runtime = Handle::try_current().map_err(|error| error.to_string())?.id();
+        let _permit = self.limit_of(runtime).acquire_owned().await.map_err(|_| ended())?;
+        if let Some(link) = self.take_idle(runtime) {
+            return Ok(Turn { link, _permit });
+        }
+        // On a slow link this task takes longer than one call, and then serves the next one.
         let (pool, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
         spawn_confined(async move {
-            let opened = pool.open().await.map(|session| (session, permit));
-            if let Err(Ok((session, _permit))) = sender.send(opened) {
-                pool.keep(session, runtime);
+            if let Err(Ok(turn)) =
+                sender.send(pool.open(runtime).await.map(|link| Turn { link, _permit }))
+            {
+                pool.keep(turn.link);
             }
         });
         receiver.await.map_err(|_| ended())?
     }
 
-    /// Tries each server once, beginning with the last one that worked.
-    async fn open(&self) -> Answer<Session> {
-        let Config { servers, settings, .. } = &self.config;
-        let limit =
-            if servers.len() == 1 { settings.call_limit * 2 } else { settings.call_limit * 3 / 4 };
-        let (first, mut errors) = (self.state.lock().server, Vec::new());
-        for (index, server) in servers.iter().enumerate().cycle().skip(first).take(servers.len()) {
-            let lacks_tls = self.state.lock().lacks_tls;
+    fn limit_of(&self, runtime: runtime::Id) -> Arc<Semaphore> {
+        let limits = &mut self.state.lock().limits;
+        limits.get(&runtime).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let limit = Arc::new(Semaphore::new(self.config.connections));
+            limits.retain(|_, limit| limit.strong_count() > 0);
+            limits.insert(runtime, Arc::downgrade(&limit));
+            limit
+        })
+    }
+
+    fn take_idle(&self, runtime: runtime::Id) -> Option<Link> {
+        let idle = &mut self.state.lock().idle;
+        idle.retain(|link| Instant::now().since(link.used_at) < IDLE_MAX);
+        idle.iter().rposition(|link| link.runtime == runtime).map(|index| idle.remove(index))
+    }
+
+    fn keep(&self, link: Link) {
+        let idle = &mut self.state.lock().idle;
+        idle.push(Link { used_at: Instant::now(), ..link });
+        if idle.len() > self.config.connections {
+            idle.remove(0);
+        }
+    }
+
+    /// Tries each server once, beginning with the last one that worked. The next one starts when one has failed, or is slow.
+    async fn open(&self, runtime: runtime::Id) -> Answer<Link> {
+        let (servers, limit) = (&self.config.servers, self.config.settings.call_limit * 2);
+        let (first, lacks_tls) = {
+            let state = self.state.lock();
+            (state.server, state.lacks_tls)
+        };
+        let attempt = |(index, server)| async move {
             let silent = |_| {
                 RequestError::new(Cause::Unreachable, format!("cannot connect within {limit:?}"))
             };
-            let opened = clock::within(limit, session::open(&self.config, server, lacks_tls)).await;
-            match opened.map_err(silent).flatten() {
-                Ok(opened) => {
-                    self.state.lock().is_galera |= opened.is_galera;
-                    self.note(index, opened.lacks_tls, opened.warnings);
-                    return Ok(opened.session);
+            let opening = session::open(&self.config, server, lacks_tls && index == first);
+            (index, server, clock::within(limit, opening).await.map_err(silent).flatten())
+        };
+        let mut untried = servers.iter().enumerate().cycle().skip(first).take(servers.len());
+        let (mut attempts, mut errors) = (FuturesUnordered::new(), Vec::new());
+        loop {
+            attempts.extend(untried.next().map(attempt));
+            match clock::within(HEAD_START, attempts.next()).await {
+                Ok(Some((server, _, Ok(opened)))) => {
+                    self.note(server, &opened);
+                    return Ok(Link {
+                        session: opened.session,
+                        server,
+                        runtime,
+                        used_at: Instant::now(),
+                    });
                 }
-                Err(error) => {
-                    self.note((index + 1) % servers.len(), false, Vec::new());
-                    errors.push((server, error));
+                Ok(Some((_, server, Err(error)))) => errors.push((server, error)),
+                Ok(None) => {
+                    self.state.lock().lacks_tls = false;
+                    return Err(summary(errors));
                 }
+                Err(_) => {}
             }
         }
-        Err(summary(errors))
     }
 
-    fn note(&self, server: usize, lacks_tls: bool, mut warnings: Vec<String>) {
+    fn pass_over(&self, server: usize) {
+        let (mut state, next) = (self.state.lock(), (server + 1) % self.config.servers.len());
+        if state.server == server && next != server {
+            (state.server, state.lacks_tls) = (next, false);
+        }
+    }
+
+    fn note(&self, server: usize, opened: &Opened) {
         let mut state = self.state.lock();
-        (state.server, state.lacks_tls) = (server, lacks_tls);
-        warnings.retain(|warning| !state.warned_of.contains(warning));
-        state.warned_of.extend(warnings.clone());
+        (state.server, state.lacks_tls) = (server, opened.lacks_tls);
+        state.is_galera |= opened.is_galera;
+        let new = Vec::from_iter(
+            opened.warnings.iter().filter(|it| !state.warned_of.contains(it)).cloned(),
+        );
+        state.warned_of.extend(new.clone());
         drop(state);
-        for warning in warnings {
+        for warning in new {
             tell!(warn, store = self.config.settings.url, "{warning}");
         }
-    }
-}
-
-impl Turn<'_> {
-    /// `undo` follows a conflict. After any other error the connection is closed.
-    async fn request(mut self, sql: &str, undo: Option<&str>) -> Result<Answers, Failure> {
-        // What has ended or silenced this connection has probably hit the others too.
-        let failed = OnDrop::new(|| self.pool.forget_connections());
-        let answer = send(&mut *self.session, sql).await;
-        let is_usable = match (&answer, undo) {
-            (Err(error), _) if !is_busy(error) && code_of(error) != Some(DUPLICATE) => false,
-            (Err(_), Some(undo)) => send(&mut *self.session, undo).await.is_ok(),
-            _ => true,
-        };
-        failed.run_if(!is_usable);
-        if is_usable {
-            self.pool.keep(self.session, self.runtime);
-        }
-        answer.map_err(|error| Failure { code: code_of(&error), error: of_request(&error) })
     }
 }
 
@@ -250,13 +310,4 @@ fn summary(mut errors: Vec<(&Server, RequestError)>) -> RequestError {
 
 fn ended() -> RequestError {
     RequestError::new(Cause::Unreachable, "the runtime is shutting down")
-}
-
-impl Drop for Pool {
-    fn drop(&mut self) {
-        // A forked child shares the sockets, and must not close its parent's sessions.
-        if self.process.is_forked() {
-            std::mem::forget(std::mem::take(&mut self.state));
-        }
-    }
 }

@@ -10,10 +10,13 @@ use super::{
     config::{Config, Server, SslMode},
     error::{of_login, other_plugin},
 };
-use crate::net::{
-    mysql::{Hex, SET_MODE, code_of, send},
-    request::{Answer, Cause, RequestError},
-    tls::{self, Unreadable},
+use crate::{
+    net::{
+        mysql::{Hex, SET_MODE, code_of, send},
+        request::{Answer, Cause, RequestError},
+        tls::{self, Unreadable},
+    },
+    runtime::process::Process,
 };
 
 /// Replaces each default of the server that could change a result. READ COMMITTED takes no gap locks, with which the writes of
@@ -34,11 +37,17 @@ const NO_VARIABLE: u16 = 1193;
 const ANY_NAME: &str = "NotValidForName";
 
 /// A connection that is closed at once when it is dropped. The driver would go on using it in a task, without a time limit.
-pub(super) type Session = ScopeGuard<Conn, fn(Conn)>;
+pub(super) type Session = ScopeGuard<Conn, Box<dyn FnOnce(Conn) + Send + Sync>>;
 
 pub(super) fn closing(connection: Conn) -> Session {
-    // The first poll says goodbye if the socket has room, and marks the connection so that no pool uses it again.
-    scopeguard::guard(connection, |connection| drop(connection.disconnect().now_or_never()))
+    let process = Process::this();
+    let close = move |connection: Conn| match process.is_forked() {
+        // The child shares the socket, and must not end its parent's session.
+        true => std::mem::forget(connection),
+        // The first poll says goodbye if the socket has room, and marks the connection so that no pool uses it again.
+        false => drop(connection.disconnect().now_or_never()),
+    };
+    scopeguard::guard(connection, Box::new(close))
 }
 
 /// A connection that is ready, and what was learnt of its server.

@@ -8,9 +8,11 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use tokio::sync::Semaphore;
+
 use super::{
     poller::Poller,
-    pool::Pool,
+    pool::{Pool, Transaction},
     rows::{IS_PRIMARY, Id, MICROS, NOW, Rows, Version, columns, part},
 };
 use crate::{
@@ -29,6 +31,8 @@ pub(super) struct Table {
     pub(super) rows: Arc<Rows>,
     poller: Poller,
     has_rights: AtomicBool,
+    /// Only a quarter of the connections may wait for guarded transactions, so that renewals find one.
+    waits: Semaphore,
 }
 
 /// One write of a record.
@@ -45,7 +49,13 @@ impl Table {
     pub(super) fn new(pool: Arc<Pool>) -> Self {
         let rows =
             Arc::new(Rows { table: pool.config.quoted_table(), pool, store: Default::default() });
-        Self { poller: Poller::new(Arc::clone(&rows)), rows, has_rights: AtomicBool::new(false) }
+        let waits = Semaphore::new(rows.pool.config.connections.div_ceil(4));
+        Self {
+            poller: Poller::new(Arc::clone(&rows)),
+            rows,
+            has_rights: AtomicBool::new(false),
+            waits,
+        }
     }
 
     /// Runs a statement that changes no row if its condition fails.
@@ -55,24 +65,34 @@ impl Table {
     }
 
     async fn write_with_grants(&self, write: &Write<'_>) -> Answer<()> {
-        let Rows { pool, table, store } = &*self.rows;
-        let mut sql = write.with_grants(*store.get().ok_or_else(RequestError::conflict)?);
+        let (Rows { pool, table, store }, new) = (&*self.rows, write.new);
+        // A holder that only renews beside a dead one must not wait. Others should, or one transaction after another could starve them.
+        let wants_to_wait = !new.left.is_empty() && (!new.entered.is_empty() || new.holders == 0);
+        let permit = wants_to_wait.then(|| self.waits.try_acquire().ok()).flatten();
+        let store = *store.get().ok_or_else(RequestError::conflict)?;
+        let mut sql = write
+            .with_grants(store, if permit.is_some() { "FOR UPDATE" } else { "FOR UPDATE NOWAIT" });
         if !self.has_rights.load(Relaxed) {
             // An account that could take a lock, but not give it back, learns of that now.
             sql = format!(
                 "UPDATE {table} SET uses = 0 WHERE FALSE LIMIT 0; DELETE FROM {table} WHERE FALSE LIMIT 0; {sql}"
             );
         }
-        let check = format!("SELECT COUNT(*) FROM {table} r WHERE {}", write.is_made());
-        let has_waited = |code| ROW_IS_LOCKED.contains(&code) && !write.new.left.is_empty();
-        let is_made = pool.run_together(&sql, &check).await.map_err(|failure| {
-            match failure.code.is_some_and(has_waited) {
-                true => RequestError::guarded(
-                    "a guarded transaction of the holder is still open: end it first",
-                ),
-                false => failure.error,
-            }
-        })?;
+        let (check, may_be_guarded) = (
+            &format!("SELECT COUNT(*) FROM {table} r WHERE {}", write.is_made()),
+            !new.left.is_empty(),
+        );
+        let is_made =
+            pool.commit(&Transaction { sql: &sql, check, may_be_guarded }).await.map_err(
+                |failure| match may_be_guarded
+                    && failure.code.is_some_and(|code| ROW_IS_LOCKED.contains(&code))
+                {
+                    true => RequestError::guarded(
+                        "a guarded transaction of the holder is still open: end it first",
+                    ),
+                    false => failure.error,
+                },
+            )?;
         self.has_rights.store(true, Relaxed);
         if is_made { Ok(()) } else { Err(RequestError::conflict()) }
     }
@@ -190,15 +210,10 @@ impl Write<'_> {
     }
 
     /// The statements for the grants change nothing unless the record has the new version.
-    fn with_grants(&self, store: StoreId) -> String {
+    fn with_grants(&self, store: StoreId, locking: &str) -> String {
         let (Self { table, name, new, .. }, is_made) = (self, self.is_made());
-        // A holder that only renews beside a dead one must not wait. All others do, or one transaction after another could starve them.
-        let wait = if new.entered.is_empty() && new.holders > 0 { " NOWAIT" } else { "" };
         let lock = |it: &Grant| {
-            format!(
-                "SELECT 1 FROM {table} WHERE name = {name} AND token = {} FOR UPDATE{wait};",
-                it.token
-            )
+            format!("SELECT 1 FROM {table} WHERE name = {name} AND token = {} {locking};", it.token)
         };
         let remove = |tokens: String| {
             format!(
