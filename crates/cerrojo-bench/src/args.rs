@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::{env::current_exe, path::PathBuf, time::Duration};
+use std::{env::current_exe, path::PathBuf, process::Command, time::Duration};
 
 use clap::{Parser, Subcommand, builder::PossibleValuesParser};
 
@@ -69,6 +69,8 @@ pub(crate) struct Args {
 pub(crate) struct Build {
     pub(crate) commit: Option<String>,
     pub(crate) path: PathBuf,
+    /// An example URL of each store that another commit has. `None`: it is taken to have all.
+    stores: Option<String>,
 }
 
 /// The roles of the worker processes that this program starts.
@@ -144,20 +146,38 @@ impl Args {
     /// This program, and then those of `--library`. Each has the workers for its own library.
     pub(crate) fn libraries(&self) -> Result<Vec<Build>> {
         let others = self.library.iter().map(|commit| Build::find("cerrojo-bench", Some(commit)));
-        [Ok(Build { commit: None, path: current_exe()? })].into_iter().chain(others).collect()
+        [Build::own()].into_iter().chain(others).collect()
     }
 }
 
 impl Build {
+    /// This program.
+    pub(crate) fn own() -> Result<Self> {
+        Ok(Self { commit: None, path: current_exe()?, stores: None })
+    }
+
     /// `cargo xtask bench` puts each program beside this one, and that of a commit as `NAME@COMMIT`.
     fn find(name: &str, commit: Option<&String>) -> Result<Self> {
-        let mut build = Self { commit: commit.cloned(), path: PathBuf::new() };
+        let mut build = Self { commit: commit.cloned(), path: PathBuf::new(), stores: None };
         build.path = current_exe()?.with_file_name(build.name(name).replace('/', "-"));
         if !build.path.is_file() {
             let path = build.path.display();
             return Err(format!("{path} is missing; `cargo xtask bench` builds it").into());
         }
+        if commit.is_some() {
+            // Each commit lists its stores when it refuses an unknown one.
+            let words: &[_] = match name {
+                "cerrojo" => &["--store", "unknown:", "run", "bench", "--", "true"],
+                _ => &["hold-many", "unknown:", "1"],
+            };
+            let refusal = Command::new(&build.path).args(words).output()?.stderr;
+            build.stores = stores_in(&String::from_utf8_lossy(&refusal));
+        }
         Ok(build)
+    }
+
+    pub(crate) fn has(&self, store: Store) -> bool {
+        self.stores.as_ref().is_none_or(|urls| urls.contains(&format!("{}:", store.name())))
     }
 
     /// The name of something in this build.
@@ -166,6 +186,36 @@ impl Build {
     }
 }
 
+fn stores_in(refusal: &str) -> Option<String> {
+    refusal.split_once("starts with its scheme, one of ").map(|(_, urls)| urls.to_owned())
+}
+
 fn milliseconds(text: &str) -> Result<Duration> {
     Ok(Duration::try_from_secs_f64(text.parse::<f64>()? / 1e3)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusing_with(refusal: &str) -> Build {
+        Build { stores: stores_in(refusal), ..Build::own().unwrap() }
+    }
+
+    #[test]
+    fn a_commit_lacks_only_the_stores_that_its_refusal_leaves_out() {
+        let old = refusing_with(
+            "unknown store: a store URL starts with its scheme, one of memory:, redis://host:port",
+        );
+        assert!(old.has(Store::Redis) && !old.has(Store::MySql));
+        assert!(refusing_with("another error").has(Store::MySql));
+    }
+
+    #[test]
+    fn todays_refusal_lists_each_store() {
+        let connect = cerrojo::AnyLocker::connect("unknown:");
+        let refusal = crate::store::one_thread().unwrap().block_on(connect).unwrap_err();
+        let build = refusing_with(&refusal.to_string());
+        assert!(build.stores.is_some() && Store::ALL.into_iter().all(|store| build.has(store)));
+    }
 }

@@ -4,6 +4,7 @@ pub(crate) mod etcd;
 mod http;
 mod job;
 mod locks;
+pub(crate) mod mysql;
 mod sql;
 mod zookeeper;
 
@@ -19,8 +20,8 @@ use cerrojo::{Instant, clock};
 use redis::{AsyncCommands, AsyncConnectionConfig, aio::MultiplexedConnection};
 use tokio::task::JoinSet;
 
-pub(crate) use self::job::Job;
-use self::locks::{Locks, redis_url};
+use self::locks::redis_url;
+pub(crate) use self::{job::Job, locks::Locks};
 use crate::{Result, stdio, store};
 
 /// A counter in a Redis server, and the id of its writer.

@@ -7,9 +7,10 @@ use tempfile::TempDir;
 
 use crate::{
     Result,
-    args::Args,
+    args::{Args, Build},
     stats::{Figure, Row},
     stdio,
+    store::Store,
 };
 
 /// One benchmark and its contestants.
@@ -77,6 +78,17 @@ impl Question {
     /// Sets the baseline and the number of rounds.
     pub(crate) fn compared_with(self, baseline: &'static str, rounds: u32) -> Self {
         Self { baseline, rounds, ..self }
+    }
+
+    /// The builds that have this store. The others are noted as left out.
+    pub(crate) fn builds_with(&mut self, store: Store, mut builds: Vec<Build>) -> Vec<Build> {
+        for build in builds.extract_if(.., |build| !build.has(store)) {
+            let why = format!("{} has no store `{}`", build.name("Cerrojo"), store.name());
+            if !self.left_out.contains(&why) {
+                self.left_out.push(why);
+            }
+        }
+        builds
     }
 
     pub(crate) fn add<F>(&mut self, name: impl Display, run_once: F)

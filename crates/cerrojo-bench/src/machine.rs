@@ -11,13 +11,25 @@ use serde::Serialize;
 use crate::Result;
 
 /// The crates whose versions matter to the figures, and the file that says which were linked.
-const CRATES: [&str; 7] =
-    ["cerrojo", "tokio", "rusqlite", "libsqlite3-sys", "redis", "rslock", "tokio-postgres"];
+const CRATES: [&str; 8] = [
+    "cerrojo",
+    "tokio",
+    "rusqlite",
+    "libsqlite3-sys",
+    "redis",
+    "rslock",
+    "tokio-postgres",
+    "mysql_async",
+];
 const LOCK_FILE: &str = include_str!("../../../Cargo.lock");
 
 /// Servers, each by a program that comes with it.
-const PROGRAMS: [(&str, &str); 3] =
-    [("redis-server", "redis-server"), ("PostgreSQL", "pgbench"), ("etcd", "etcd")];
+const PROGRAMS: [(&str, &str); 4] = [
+    ("redis-server", "redis-server"),
+    ("PostgreSQL", "pgbench"),
+    ("MySQL", "mysqld"),
+    ("etcd", "etcd"),
+];
 const JARS: [(&str, &str); 2] = [("ZooKeeper", "zookeeper"), ("Curator", "curator-recipes")];
 
 /// The peers in Python and JavaScript, and the files that pin their versions among those of other packages.

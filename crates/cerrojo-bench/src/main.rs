@@ -18,7 +18,7 @@ mod store;
 mod table;
 mod worker;
 
-use std::{error::Error, fs, process::ExitCode};
+use std::{error::Error, fs, iter, process::ExitCode};
 
 use cerrojo_bench::{Result, process};
 use clap::Parser;
@@ -40,8 +40,10 @@ fn main() -> ExitCode {
 }
 
 fn fail(error: &dyn Error) -> ExitCode {
+    let causes = iter::successors(error.source(), |&cause| cause.source());
+    let causes: String = causes.map(|cause| format!(": {cause}")).collect();
     // If stderr is closed, the exit code still reports the failure.
-    drop(stdio::to_stderr(&format!("cerrojo-bench: {error}")));
+    drop(stdio::to_stderr(&format!("cerrojo-bench: {error}{causes}")));
     ExitCode::FAILURE
 }
 

@@ -35,6 +35,10 @@ pub enum Peer {
     Serializable,
     /// `SELECT FOR UPDATE` of one row in PostgreSQL. The transaction stays open until the release.
     RowLock,
+    /// One row in MySQL, in the style of ShedLock: one update acquires, another releases. Waits as [`Peer::Upsert`].
+    ShedLock,
+    /// MySQL's `GET_LOCK`, with a connection for each holder and each waiter. It writes nothing, and the server queues its waiters.
+    GetLock,
     /// The Lock RPC of etcd, on one connection and with a lease for each task.
     LockRpc,
     /// The InterProcessMutex of Curator, in ZooKeeper.
@@ -53,6 +57,9 @@ pub enum Peer {
 
 /// Creates the table for the peers that keep their locks in a PostgreSQL row.
 pub const LEASE_TABLE: &str = include_str!("../peers/lease.sql");
+
+/// Creates the table for [`Peer::ShedLock`].
+pub const SHEDLOCK_TABLE: &str = include_str!("../peers/shedlock.sql");
 
 /// How a peer's program is run.
 enum Program {
@@ -81,6 +88,8 @@ impl Peer {
             Self::TransactionAdvisory => Program::Own("transaction-advisory"),
             Self::Serializable => Program::Own("serializable"),
             Self::RowLock => Program::Own("row-lock"),
+            Self::ShedLock => Program::Own("shed-lock"),
+            Self::GetLock => Program::Own("get-lock"),
             Self::LockRpc => Program::Own("lock-rpc"),
             Self::Curator => Program::Java("Curator.java", "curator-recipes.jar"),
             Self::Kazoo => Program::Python("kazoo_lock.py", "kazoo"),
@@ -108,6 +117,8 @@ impl Peer {
             Self::TransactionAdvisory => "transaction advisory",
             Self::Serializable => "serializable",
             Self::RowLock => "row lock",
+            Self::ShedLock => "shedlock row",
+            Self::GetLock => "get lock",
             Self::LockRpc => "lock rpc",
             Self::Curator => "curator",
             Self::Kazoo => "kazoo",

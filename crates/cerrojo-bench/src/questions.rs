@@ -7,6 +7,7 @@ mod fences;
 mod idle_waiters;
 mod kubernetes;
 mod memory;
+mod mysql;
 mod round_trips;
 mod run;
 mod run50;
@@ -28,7 +29,7 @@ const SPEED: &str = "speed";
 /// What runs when no question is named.
 const DEFAULT: [&str; 4] = [SPEED, "round-trips", "memory", "run"];
 
-const OTHERS: [(&str, SetUp); 28] = [
+const OTHERS: [(&str, SetUp); 32] = [
     ("round-trips", round_trips::question),
     ("memory", memory::of_locks),
     ("run", run::question),
@@ -52,6 +53,10 @@ const OTHERS: [(&str, SetUp); 28] = [
     ("kubernetes-idle", kubernetes::idle),
     ("kubernetes-take-over", kubernetes::take_over),
     ("memory-waiters", memory::of_waiters),
+    ("mysql-round-trips", mysql::round_trips),
+    ("mysql-connections", mysql::connections),
+    ("mysql-idle", mysql::idle),
+    ("mysql-hand-offs", mysql::hand_offs),
     ("run50", run50::question),
     ("scale-held", scale::held),
     ("scale-calls", scale::calls),
@@ -96,7 +101,7 @@ fn chosen_names(args: &Args) -> Result<Vec<&'static str>> {
     for text in args.only.iter().map(String::as_str) {
         let is_meant =
             |name: &&str| if all.contains(&text) { *name == text } else { name.contains(text) };
-        if !all.contains(&text) && groups().contains(&text) {
+        if !all.iter().any(|name| name.starts_with(text)) && groups().contains(&text) {
             return Err(format!("`{text}` is a lock, not a question: use `--lock {text}`").into());
         }
         if !all.iter().any(is_meant) {
@@ -123,6 +128,12 @@ mod tests {
         assert_eq!(chosen_names(&args("bench ru")).unwrap(), ["run", "run50"]);
         assert!(chosen_names(&args("bench run nothing")).is_err());
         assert!(chosen_names(&args("bench redis")).is_err());
+    }
+
+    #[test]
+    fn mysql_means_its_questions_and_as_a_lock_only_speed() {
+        assert_eq!(chosen_names(&args("bench mysql")).unwrap().len(), 4);
+        assert_eq!(chosen_names(&args("bench --lock mysql")).unwrap(), [SPEED]);
     }
 
     #[test]

@@ -5,15 +5,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cerrojo::backend::postgres::Postgres;
-use cerrojo_bench::peer::LEASE_TABLE;
-use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
+use cerrojo::backend::{mysql::MySql, postgres::Postgres};
+use cerrojo_bench::peer::{LEASE_TABLE, SHEDLOCK_TABLE};
+use cerrojo_testbed::{EtcdServer, MySqlServer, PostgresServer, RedisServer, ZooKeeperServer};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::Result;
 
-/// The database that clients use. It is a copy of `app`, which has the tables.
+/// The database that clients use. In PostgreSQL it is a copy of `app`, which has the tables.
 const DATABASE: &str = "bench";
 
 /// A kind of store.
@@ -24,30 +24,33 @@ pub(crate) enum Store {
     Redis,
     Redlock,
     Postgres,
+    MySql,
     Etcd,
     ZooKeeper,
 }
 
 /// A store that runs until it is dropped.
 ///
-/// PostgreSQL, etcd and ZooKeeper are one server each, and sync their logs. Redis has no persistence, and Redlock has three
+/// PostgreSQL, MySQL, etcd and ZooKeeper are one server each, and sync their logs. Redis has no persistence, and Redlock has three
 /// nodes. None asks for TLS or a password.
 pub(crate) enum Running {
     Memory,
     Local(TempDir),
     Redis(Vec<RedisServer>),
     Postgres(Box<PostgresServer>),
+    MySql(Box<MySqlServer>),
     Etcd(Box<EtcdServer>),
     ZooKeeper(Box<ZooKeeperServer>),
 }
 
 impl Store {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Memory,
         Self::Local,
         Self::Redis,
         Self::Redlock,
         Self::Postgres,
+        Self::MySql,
         Self::Etcd,
         Self::ZooKeeper,
     ];
@@ -60,6 +63,7 @@ impl Store {
             Self::Redis => "redis",
             Self::Redlock => "redlock",
             Self::Postgres => "postgres",
+            Self::MySql => "mysql",
             Self::Etcd => "etcd",
             Self::ZooKeeper => "zookeeper",
         }
@@ -78,6 +82,7 @@ impl Store {
             Self::Redis => Running::Redis(redis(1)?),
             Self::Redlock => Running::Redis(redis(3)?),
             Self::Postgres => Running::Postgres(Box::new(postgres()?)),
+            Self::MySql => Running::MySql(Box::new(mysql()?)),
             Self::Etcd => Running::Etcd(Box::new(EtcdServer::start()?)),
             Self::ZooKeeper => Running::ZooKeeper(Box::new(ZooKeeperServer::start()?)),
         };
@@ -96,6 +101,13 @@ fn postgres() -> Result<PostgresServer> {
     Ok(server)
 }
 
+/// With the sizes of buffers and log that MariaDB and MySQL have by default.
+fn mysql() -> Result<MySqlServer> {
+    let builder = MySqlServer::builder().option("--innodb-buffer-pool-size=128M");
+    let builder = builder.option("--loose-innodb-log-file-size=96M");
+    Ok(builder.option("--loose-innodb-redo-log-capacity=100M").start()?)
+}
+
 impl Running {
     /// Removes what would slow the next measurement down even on new lock names: dead rows, and a log that awaits its checkpoint.
     pub(crate) fn renew(&self) -> Result<()> {
@@ -104,6 +116,12 @@ impl Running {
             Self::Postgres(server) => {
                 server.superuser_sql(&format!(
                     "DROP DATABASE IF EXISTS {DATABASE} WITH (FORCE); CREATE DATABASE {DATABASE} TEMPLATE app; CHECKPOINT;"
+                ))?;
+            }
+            Self::MySql(server) => {
+                let ours = MySql::builder(&self.url()).init_sql()?;
+                server.sql(&format!(
+                    "DROP DATABASE IF EXISTS {DATABASE}; CREATE DATABASE {DATABASE}; USE {DATABASE}; {SHEDLOCK_TABLE} {ours}"
                 ))?;
             }
             _ => {}
@@ -116,6 +134,7 @@ impl Running {
             Self::Memory | Self::Local(_) => Vec::new(),
             Self::Redis(nodes) => nodes.iter().map(RedisServer::port).collect(),
             Self::Postgres(server) => vec![server.port()],
+            Self::MySql(server) => vec![server.port()],
             Self::Etcd(server) => vec![server.port()],
             Self::ZooKeeper(server) => vec![server.port()],
         }
@@ -126,6 +145,7 @@ impl Running {
             Self::Memory | Self::Local(_) => Vec::new(),
             Self::Redis(nodes) => nodes.iter().filter_map(RedisServer::id).collect(),
             Self::Postgres(server) => Vec::from_iter(server.id()),
+            Self::MySql(server) => Vec::from_iter(server.id()),
             Self::Etcd(server) => Vec::from_iter(server.id()),
             Self::ZooKeeper(server) => Vec::from_iter(server.id()),
         }
@@ -145,12 +165,14 @@ impl Running {
             // Nodes that have just been started have forgotten nothing, so they may vote at once. A busy machine must not make one look dead.
             Self::Redis(_) => format!("redlock://{hosts}?restart_grace_ms=0&node_limit_ms=2000"),
             Self::Postgres(_) => format!("postgres://postgres@{hosts}/{DATABASE}?sslmode=disable"),
+            Self::MySql(_) => format!("mysql://root@{hosts}/{DATABASE}?ssl-mode=DISABLED"),
             Self::Etcd(_) => format!("etcd://{hosts}"),
             Self::ZooKeeper(_) => format!("zookeeper://{hosts}"),
         }
     }
 
-    /// How many requests the servers have had, by their own counters. On Redis only scripts count, and on PostgreSQL transactions.
+    /// How many requests the servers have had, by their own counters. On Redis only scripts count, on PostgreSQL transactions,
+    /// and on MySQL statements.
     pub(crate) fn requests(&self) -> Result<Option<f64>> {
         Ok(Some(match self {
             Self::Memory | Self::Local(_) => return Ok(None),
@@ -160,6 +182,10 @@ impl Running {
                     "SELECT xact_commit FROM pg_stat_database WHERE datname = '{DATABASE}'"
                 );
                 server.superuser_sql(&count)?.trim().parse()?
+            }
+            Self::MySql(server) => {
+                let row = server.sql("SHOW GLOBAL STATUS LIKE 'Questions'")?;
+                row.trim_start_matches("Questions\t").parse()?
             }
             Self::Etcd(server) => server.metric("grpc_server_msg_received_total")? as f64,
             Self::ZooKeeper(server) => {

@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use cerrojo_bench::peer::Peer;
 
-use crate::store::Store::{self, Etcd, Local, Memory, Postgres, Redis, Redlock, ZooKeeper};
+use crate::store::Store::{self, Etcd, Local, Memory, MySql, Postgres, Redis, Redlock, ZooKeeper};
 
 /// The group of the lock servers. Each other group has the name of its store.
 pub(crate) const SERVE: &str = "serve";
@@ -70,6 +70,10 @@ pub(crate) static LOCKS: &[Lock] = &[
     lock(Postgres, "transaction advisory lock", Peer::TransactionAdvisory).on_request(),
     lock(Postgres, "SELECT FOR UPDATE", Peer::RowLock).on_request(),
     lock(Postgres, "SERIALIZABLE", Peer::Serializable).on_request(),
+    lock(MySql, "Cerrojo, passing", Peer::Passing),
+    lock(MySql, "Cerrojo", Peer::Ours),
+    lock(MySql, "ShedLock-style row", Peer::ShedLock),
+    lock(MySql, "GET_LOCK", Peer::GetLock),
     lock(Etcd, "Cerrojo, passing", Peer::Passing),
     lock(Etcd, "Cerrojo", Peer::Ours),
     lock(Etcd, "Lock RPC", Peer::LockRpc),

@@ -7,13 +7,16 @@
 
 use std::{path::Path, process::ExitCode, time::Duration};
 
-use cerrojo::{Deadline, backend::postgres::Postgres};
+use cerrojo::{
+    Deadline,
+    backend::{mysql::MySql, postgres::Postgres},
+};
 use cerrojo_bench::{
     fleet::{Counter, Fleet, Job, Servers, hand_offs},
-    peer::{LEASE_TABLE, Peer},
+    peer::{LEASE_TABLE, Peer, SHEDLOCK_TABLE},
 };
 use cerrojo_testbed::{
-    Need, PostgresServer, RedisServer, Reply, ZooKeeperEnsemble, ZooKeeperServer, need,
+    MySqlServer, Need, PostgresServer, RedisServer, Reply, ZooKeeperEnsemble, ZooKeeperServer, need,
 };
 use libtest_mimic::{Arguments, Failed, Trial};
 
@@ -43,6 +46,9 @@ const IN_POSTGRES: [Peer; 5] = [
     Peer::TransactionAdvisory,
     Peer::Serializable,
 ];
+
+/// Each is tried alone in MySQL.
+const IN_MYSQL: [Peer; 3] = [Peer::Ours, Peer::ShedLock, Peer::GetLock];
 
 /// Each is tried alone in ZooKeeper, and mixed with ours.
 const IN_ZOOKEEPER: [Peer; 2] = [Peer::Curator, Peer::Kazoo];
@@ -76,6 +82,10 @@ fn main() -> ExitCode {
     for peer in IN_POSTGRES {
         let name = format!("four_processes_of_{}_in_postgres_lose_no_update", snake(peer));
         tests.push(needing("postgres", test(name, &[peer], move || in_postgres(peer))));
+    }
+    for peer in IN_MYSQL {
+        let name = format!("four_processes_of_{}_in_mysql_lose_no_update", snake(peer));
+        tests.push(needing("mariadbd", test(name, &[peer], move || in_mysql(peer))));
     }
     for peer in IN_ZOOKEEPER {
         let name = format!("four_processes_of_{}_in_zookeeper_lose_no_update", snake(peer));
@@ -167,6 +177,16 @@ fn in_postgres(peer: Peer) -> Result<(), Failed> {
     server.superuser_sql(LEASE_TABLE)?;
     server.superuser_sql(&Postgres::builder(&url).init_sql()?)?;
     let job = Job { servers: Servers::Url(url), rounds: 25, ..stage.job() };
+    let cycles = start(&[peer; 4], &job)?.cycles()?;
+    assert_eq!((cycles.len(), stage.counted()?), (100, 100));
+    Ok(())
+}
+
+fn in_mysql(peer: Peer) -> Result<(), Failed> {
+    let (stage, server) = (Stage::new(0)?, MySqlServer::start()?);
+    server.sql(SHEDLOCK_TABLE)?;
+    server.sql(&MySql::builder(&server.url()).init_sql()?)?;
+    let job = Job { servers: Servers::Url(server.url()), rounds: 25, ..stage.job() };
     let cycles = start(&[peer; 4], &job)?.cycles()?;
     assert_eq!((cycles.len(), stage.counted()?), (100, 100));
     Ok(())

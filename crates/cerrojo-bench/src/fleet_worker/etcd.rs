@@ -10,7 +10,7 @@ use crate::Result;
 pub(super) const LEASE_S: i64 = 600;
 
 /// The Lock RPC. The server creates an entry with this lease, and answers when the entry is first in the queue.
-pub(super) struct LockRpc {
+pub(crate) struct LockRpc {
     connection: Channel,
     lease: i64,
 }

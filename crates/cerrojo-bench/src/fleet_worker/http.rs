@@ -19,7 +19,7 @@ use super::etcd::LEASE_S;
 use crate::Result;
 
 /// The connection of one task.
-pub(super) struct Http {
+pub(crate) struct Http {
     sender: Mutex<SendRequest<Full<Bytes>>>,
     host: HeaderValue,
     /// Only the gateway has one. All cycles use it, which is the gateway's best case.

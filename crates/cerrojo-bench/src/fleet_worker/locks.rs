@@ -7,17 +7,26 @@ use cerrojo_bench::peer::Peer;
 use rslock::{LockGuard, LockManager};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::{Job, etcd::LockRpc, http::Http, sql::Sql, zookeeper::Recipe};
+use super::{
+    Job,
+    etcd::LockRpc,
+    http::Http,
+    mysql::{GetLock, NamedLock, ShedLock},
+    sql::Sql,
+    zookeeper::Recipe,
+};
 use crate::Result;
 
 /// A library's lock, as one task uses it.
 #[derive(Clone)]
-pub(super) enum Locks {
+pub(crate) enum Locks {
     Ours(AnyLocker),
     OurReader(AnyLocker),
     Passing(AnyLocker),
     Rslock(LockManager),
     Sql(Arc<Sql>),
+    ShedLock(Arc<ShedLock>),
+    GetLock(Arc<GetLock>),
     LockRpc(Arc<LockRpc>),
     Http(Arc<Http>),
     Recipe(Recipe),
@@ -26,11 +35,13 @@ pub(super) enum Locks {
     NoLock,
 }
 
-pub(super) enum Held {
+pub(crate) enum Held {
     Ours(AnyGuard),
     Passing(PassingGuard<AnyGuard>),
     Rslock(LockGuard),
     Sql { owner: i64 },
+    ShedLock { owner: u64 },
+    GetLock(NamedLock),
     LockRpc { key: Vec<u8> },
     Http { owner: String },
     Recipe { path: String },
@@ -40,8 +51,8 @@ pub(super) enum Held {
 }
 
 impl Locks {
-    /// One value for each task. Tasks share a client, except with SQL and HTTP (a connection each) and etcd's RPC (a lease
-    /// each).
+    /// One value for each task. Tasks share a client, except with SQL on PostgreSQL and HTTP (a connection each) and
+    /// etcd's RPC (a lease each).
     pub(super) async fn open(job: &Job) -> Result<Vec<Self>> {
         let shared = match (job.peer, &job.url) {
             (Peer::Ours, _) if job.shared => Self::OurReader(connect_ours(job).await?),
@@ -53,6 +64,9 @@ impl Locks {
             (Peer::NoLock, _) => Self::NoLock,
             (other, None) => return Err(format!("{other} needs a URL").into()),
             (Peer::Recipe, Some(url)) => Self::Recipe(Recipe::connect(url).await?),
+            (Peer::ShedLock | Peer::GetLock, Some(url)) => {
+                Self::in_mysql(job.peer, url, job.tasks).await?
+            }
             (Peer::Flock, Some(path)) if job.tasks == 1 => {
                 Self::Flock(Arc::new(File::create(path)?))
             }
@@ -64,6 +78,16 @@ impl Locks {
             (_, Some(url)) => return Self::with_a_connection_each(job, url).await,
         };
         Ok(vec![shared; job.tasks as usize])
+    }
+
+    /// One client in MySQL, for that many holders and waiters at once.
+    pub(crate) async fn in_mysql(peer: Peer, url: &str, tasks: u32) -> Result<Self> {
+        Ok(match peer {
+            Peer::Ours => Self::Ours(AnyLocker::connect(url).await?),
+            Peer::ShedLock => Self::ShedLock(ShedLock::connect(url, tasks).await?),
+            Peer::GetLock => Self::GetLock(GetLock::connect(url, tasks).await?),
+            other => return Err(format!("{other} has no locks in MySQL").into()),
+        })
     }
 
     async fn with_a_connection_each(job: &Job, url: &str) -> Result<Vec<Self>> {
@@ -78,7 +102,7 @@ impl Locks {
     }
 
     /// Waits as the library waits.
-    pub(super) async fn acquire(&self, name: &str, ttl_ms: u64) -> Result<Held> {
+    pub(crate) async fn acquire(&self, name: &str, ttl_ms: u64) -> Result<Held> {
         let ttl = Duration::from_millis(ttl_ms);
         Ok(match self {
             Self::Ours(locks) => Held::Ours(locks.acquire(name).ttl(ttl).await?),
@@ -86,6 +110,8 @@ impl Locks {
             Self::Passing(locks) => Held::Passing(locks.acquire(name).ttl(ttl).passing().await?),
             Self::Rslock(locks) => Held::Rslock(locks.acquire(name, ttl).await?),
             Self::Sql(sql) => Held::Sql { owner: sql.take(name, ttl_ms).await? },
+            Self::ShedLock(rows) => Held::ShedLock { owner: rows.take(name, ttl_ms).await? },
+            Self::GetLock(locks) => Held::GetLock(locks.take(name).await?),
             Self::LockRpc(lock) => Held::LockRpc { key: lock.take(name).await? },
             Self::Http(http) => Held::Http { owner: http.take(name, ttl_ms).await? },
             Self::Recipe(recipe) => Held::Recipe { path: recipe.take(name).await? },
@@ -95,12 +121,14 @@ impl Locks {
         })
     }
 
-    pub(super) async fn release(&self, name: &str, held: Held) -> Result<()> {
+    pub(crate) async fn release(&self, name: &str, held: Held) -> Result<()> {
         match (self, held) {
             (_, Held::Ours(guard)) => guard.release().await?,
             (_, Held::Passing(guard)) => guard.release().await?,
             (_, Held::Rslock(guard)) => guard.release().await,
             (Self::Sql(sql), Held::Sql { owner }) => sql.release(name, owner).await?,
+            (Self::ShedLock(rows), Held::ShedLock { owner }) => rows.release(name, owner).await?,
+            (Self::GetLock(locks), Held::GetLock(lock)) => locks.release(name, lock).await?,
             (Self::LockRpc(lock), Held::LockRpc { key }) => lock.release(key).await?,
             (Self::Http(http), Held::Http { owner }) => http.release(name, &owner).await?,
             (Self::Recipe(recipe), Held::Recipe { path }) => recipe.release(&path).await?,

@@ -23,7 +23,7 @@ const SESSION_UNLOCK: &str = "SELECT pg_advisory_unlock(hashtextextended($1, 0))
 const TRANSACTION_LOCK: &str = "SELECT pg_advisory_xact_lock(hashtextextended($1, 0))";
 
 /// A lock on a connection of its own, with prepared statements.
-pub(super) struct Sql {
+pub(crate) struct Sql {
     client: Client,
     method: Method,
 }
@@ -175,7 +175,7 @@ impl Method {
 
 /// From 50 to 100 ms, all alike often: lock tables are polled each 100 ms (Spring Integration) or each 50 to 250 ms
 /// (as redsync does), so this is the quick end of what is in use.
-fn until_the_next_try() -> Duration {
+pub(super) fn until_the_next_try() -> Duration {
     // The clock's last digits are random enough to keep waiters apart.
     Duration::from_micros(50_000 + Instant::now().as_nanos() / 1_000 % 50_001)
 }

@@ -6,7 +6,7 @@ use crate::Result;
 
 /// Each waiter creates a numbered node. The lowest number holds the lock; each waiter watches the node before its own.
 #[derive(Clone)]
-pub(super) struct Recipe {
+pub(crate) struct Recipe {
     client: Client,
 }
 

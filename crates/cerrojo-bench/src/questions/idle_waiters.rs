@@ -60,7 +60,7 @@ async fn measure(store: &Running, (settling, length): (Duration, Duration)) -> R
 }
 
 /// Waits as a lock server does, because the tasks of one locker would count as one waiter.
-async fn wait(locker: AnyLocker, name: LockName) {
+pub(super) async fn wait(locker: AnyLocker, name: LockName) {
     let request = Request::new(name, Ttl::default()).with_wait(Wait::Forever);
     drop(locker.acquire_for(request, OwnerOrigin::New).await);
 }

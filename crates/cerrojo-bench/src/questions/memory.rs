@@ -16,8 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 pub(super) fn of_locks(args: &Args) -> Result<Question> {
     let asks = "resident memory of one process that holds many locks, for each";
     let mut question = Question::new(args, "memory", asks)?;
-    let (count, builds) = (if args.quick { 1_000 } else { 5_000 }, args.libraries()?);
+    let count = if args.quick { 1_000 } else { 5_000 };
     for store in args.stores() {
+        let builds = question.builds_with(store, args.libraries()?);
         for (at, build) in builds.iter().enumerate() {
             let others = builds.iter().skip(1).filter(|_| at == 0).map(|it| it.name("Cerrojo"));
             let (folder, worker) = (question.folder.path().to_owned(), build.path.clone());

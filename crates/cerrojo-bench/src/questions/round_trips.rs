@@ -34,7 +34,7 @@ const LONG: Duration = Duration::from_millis(1_700);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A store with a proxy in front of each server.
-struct Counted {
+pub(super) struct Counted {
     store: Running,
     proxies: Vec<Proxy>,
     /// The end of the URL.
@@ -52,7 +52,7 @@ pub(super) fn question(args: &Args) -> Result<Question> {
             let measure = move || Counted::start(store, options, &folder)?.of_library();
             question.add_in(store.name(), name, Vec::new(), measure);
         }
-        for build in args.programs()? {
+        for build in question.builds_with(store, args.programs()?) {
             let (folder, name) = (folder.clone(), build.name("cerrojo run"));
             let measure = move || Counted::start(store, "", &folder)?.of_run(&build.path);
             question.add_in(store.name(), name, Vec::new(), measure);
@@ -67,18 +67,21 @@ fn unused_name() -> String {
 }
 
 impl Counted {
-    fn start(store: Store, options: &'static str, folder: &Path) -> Result<Self> {
+    pub(super) fn start(store: Store, options: &'static str, folder: &Path) -> Result<Self> {
         let store = store.start(folder)?;
         let proxies = store.ports().into_iter().map(Proxy::start).collect::<Result<_, _>>()?;
         Ok(Self { store, proxies, options })
     }
 
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         self.store.url_at(&Vec::from_iter(self.proxies.iter().map(Proxy::port))) + self.options
     }
 
     /// The round trips of an operation, at the server that had most.
-    async fn count<T>(&self, operation: impl Future<Output = Result<T>>) -> Result<(u32, T)> {
+    pub(super) async fn count<T>(
+        &self,
+        operation: impl Future<Output = Result<T>>,
+    ) -> Result<(u32, T)> {
         clock::sleep(SETTLING).await;
         let counts = self.proxies.iter().map(Proxy::count_round_trips);
         let counts = counts.collect::<Result<Vec<_>, _>>()?;

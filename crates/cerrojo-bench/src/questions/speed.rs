@@ -73,7 +73,7 @@ fn question(args: &Args, group: &'static str) -> Result<Question> {
     for setting in settings(args) {
         let mut entrants = Vec::new();
         for lock in locks.iter().filter(|lock| lock.can_run(setting)) {
-            entrants.extend(Entrant::in_each_build(args, lock, setting)?);
+            entrants.extend(Entrant::in_each_build(args, &mut question, lock, setting)?);
         }
         for (at, (name, entrant)) in entrants.iter().enumerate() {
             // The table has Cerrojo's locks first. Today's build of each is divided by all that follow it.
@@ -111,6 +111,7 @@ impl Entrant {
     /// The lock of the working tree, and that of each other commit, with their names.
     fn in_each_build(
         args: &Args,
+        question: &mut Question,
         lock: &'static Lock,
         setting: Setting,
     ) -> Result<Vec<(String, Rc<Self>)>> {
@@ -118,10 +119,10 @@ impl Entrant {
         let builds = match lock.peer {
             Peer::Ours => args.libraries()?,
             Peer::Serve => args.programs()?,
-            _ => vec![Build { commit: None, path: own.clone() }],
+            _ => vec![Build::own()?],
         };
         let length = args.length.unwrap_or_else(|| length(args, length_ms(lock, setting.load)));
-        let entrants = builds.into_iter().map(|build| {
+        let entrants = question.builds_with(lock.store, builds).into_iter().map(|build| {
             let name = build.name(lock.name);
             let (worker, server) = match lock.peer {
                 Peer::Serve => (own.clone(), Some(build.path)),
