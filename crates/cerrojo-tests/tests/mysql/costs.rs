@@ -31,12 +31,12 @@ async fn a_free_lock_takes_two_round_trips_and_a_renewal_or_release_one(site: Si
             ttl(LASTING_MS),
         )
     };
-    for has_row in [false, true] {
+    for earlier_users in [&[][..], &[&other], &[&store], &[&store, &other]] {
         let acquire = steady_round_trips(2, || async {
             let request = new_name();
-            if has_row {
+            for user in earlier_users {
                 let earlier = Request::new(request.name().clone(), request.ttl());
-                granted(&other, &earlier).await.unwrap().release().await.unwrap();
+                granted(*user, &earlier).await.unwrap().release().await.unwrap();
             }
             let round_trips = site.proxy.count_round_trips().unwrap();
             granted(&store, &request).await.unwrap();

@@ -103,8 +103,6 @@ async fn a_restore_brings_back_old_holders_and_tokens_still_rise() -> Outcome {
         let (copy, dump) = (site.server.backup()?, site.server.dump(&site.database)?);
         other.break_lock(&JOB.parse()?, cerrojo::Break::Now).await?;
         let mut forgotten = granted(&other, &lasting()).await?;
-        // A client's last look has to be older than a second, as it is after any real restore.
-        goes_on(&Locker::new(store.clone()).acquire("time").ttl(ttl(3_000)).await?).await?;
         block_in_place(|| {
             if is_dump { site.sql(&dump).map(drop) } else { site.server.restore(&copy) }
         })?;

@@ -89,20 +89,21 @@ async fn a_lost_connection_is_an_unknown_outcome(site: Site) -> Outcome {
     Ok(())
 }
 
-/// The creating write is held back while the name is created, granted, released and pruned.
+/// A client has read that the name is missing. Before it writes, the name is created, granted, released and pruned.
 // Proves: rising-tokens
 async fn a_late_first_grant_cannot_bring_back_an_old_token(site: Site) -> Outcome {
     let (slow, other) = (site.proxied().await?, site.direct().await?);
-    let sent = || Outcome::Ok(site.proxy.counts()?.to_server.arrived);
-    // The acquire writes on this look, unless a second has passed.
-    slow.holder(&JOB.parse()?).await?;
-    site.proxy.hold(Direction::ToServer)?;
-    let before = sent()?;
+    let counts = || site.proxy.counts();
+    let before = counts()?;
+    site.proxy.hold(Direction::ToClient)?;
     let late =
         tokio::spawn(
             async move { granted(&slow, &lasting()).await.map(|lease| lease.grant().number) },
         );
-    eventually("its request is held", || Ok(sent()? > before)).await?;
+    eventually("its read is answered", || {
+        Ok(counts()?.to_client.arrived > before.to_client.arrived)
+    })
+    .await?;
     let mut lease = granted(&other, &lasting()).await?;
     lease.release().await?;
     assert_eq!((other.prune().await?, &*site.sql(ROWS)?), (1, "0"));

@@ -16,8 +16,8 @@ use std::time::Duration;
 use super::{
     draft::{Decision, Draft},
     format::{Holder, Record},
-    records::{Content, Grant, Key, Kind, Records},
-    slot::{Known, Sighting, Slot, View},
+    records::{Content, Key, Kind, Records},
+    slot::{Known, Sighting, Slot},
     store::{Lane, Store},
 };
 use crate::{
@@ -208,13 +208,6 @@ impl<R: Records, T> Change<'_, R, T> {
         known.version.is_none() && !self.store.settings.has_tokens_by_time
     }
 
-    /// Whether the write has a new token, and the floor of that token is too old.
-    fn needs_new_floor(&self, view: &View, content: &Content) -> bool {
-        let is_old = |at| Instant::now().since(at) >= self.store.settings.floor_lasts;
-        let is_new = |new: &Grant| content.left.iter().all(|old| old.token != new.token);
-        content.entered.iter().any(is_new) && view.floor_seen_at.is_some_and(is_old)
-    }
-
     /// The next look has a floor. A free record grants nothing, so this write may arrive late, even after a deletion. A grant
     /// that created the record could then repeat a token.
     async fn create_free(&mut self) -> Answer<()> {
@@ -240,7 +233,7 @@ impl<R: Records, T> Change<'_, R, T> {
         }
         let key = Key::Of(Kind::Lock, self.name);
         let content = Content::of_lock(self.name, known.view.record.as_ref(), &record);
-        if !self.has_looked && self.needs_new_floor(&known.view, &content) {
+        if self.store.settings.has_floors_by_clock && !self.has_looked && content.has_new_token() {
             self.must_look = true;
             return Ok(None);
         }

@@ -217,6 +217,10 @@ impl Content {
         Self { text, holder, holders, ttl, has_waiters, entered, left }
     }
 
+    pub(super) fn has_new_token(&self) -> bool {
+        self.entered.iter().any(|new| self.left.iter().all(|old| old.token != new.token))
+    }
+
     pub(super) fn of_lock(name: &LockName, old: Option<&Record>, record: &Record) -> Self {
         Self {
             text: record.to_text(),

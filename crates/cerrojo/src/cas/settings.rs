@@ -33,9 +33,9 @@ pub struct Settings {
     /// For how long a lock must have been free before a prune deletes its record. Default: a day. A floor from a clock
     /// would have to go back as far to repeat a token.
     pub prune_after: Duration,
-    /// A grant takes its floor from a look that is younger than this, or that the same call has made. With floors from a clock, a
-    /// short time keeps tokens rising when the store loses its last writes. Default: no limit.
-    pub floor_lasts: Duration,
+    /// The floors come from a clock. Each grant then takes its floor from a read of the same call, so that tokens go on rising when
+    /// the store loses its last writes. Default: false, and a client that knows the record may grant without a read.
+    pub has_floors_by_clock: bool,
     /// Makes of an owner id what the records have in its place. If others can read them, return a hash, but keep the first four
     /// bytes, which are shown. All clients of a store must agree on it. Default: the id itself.
     pub stored_owner: fn(OwnerId) -> OwnerId,
@@ -61,7 +61,7 @@ impl Settings {
             clock_margin: Some(Duration::from_secs(10)),
             call_limit: CALL_LIMIT,
             prune_after: DAY,
-            floor_lasts: Duration::MAX,
+            has_floors_by_clock: false,
             stored_owner: std::convert::identity,
             foreign_turn: None,
             has_tokens_by_time: false,

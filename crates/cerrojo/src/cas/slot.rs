@@ -49,8 +49,6 @@ pub(super) struct View {
     pub(super) margin: Duration,
     /// The least token of the next grant, by the last look.
     pub(super) floor: Option<NonZeroU64>,
-    /// When that look was answered.
-    pub(super) floor_seen_at: Option<Instant>,
     /// The store's time at the last look, and ours.
     pub(super) store_time: Option<(u64, Instant)>,
     /// A write on this version, or on any if nothing is known, has had no clear answer, and may still arrive.

@@ -125,7 +125,6 @@ impl<R: Records> Store<R> {
         };
         known.view.store_time = secs.map(|secs| (secs, Instant::now())).or(known.view.store_time);
         (known.view.floor, known.view.margin) = (look.floor, margin.unwrap_or_default());
-        known.view.floor_seen_at = Some(sighting.answered_at);
         known.learn(record, look.found.map(|(_, version)| version).or(look.missing), sighting);
         Ok(())
     }

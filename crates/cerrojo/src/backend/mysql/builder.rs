@@ -26,8 +26,6 @@ const POLL: Duration = Duration::from_secs(60);
 const ANSWER_TIME: Duration = Duration::from_millis(1_500);
 /// In hexadecimal, a quarter more fits into the 1 MiB of `max_allowed_packet` that old configurations have.
 const TEXT_BYTES_MAX: usize = 256 << 10;
-/// A failover takes longer than this, so the first token after it is greater than those that it has lost.
-const FLOOR_LASTS: Duration = Duration::from_secs(1);
 
 /// The settings of a [`MySql`] store that its URL does not have.
 #[derive(Clone)]
@@ -149,7 +147,7 @@ async fn open(pool: &Arc<Pool>) -> Result<MySql> {
         answer_limit: Some(PAUSE_MAX.max(config.poll) + ANSWER_TIME),
         text_bytes_max: TEXT_BYTES_MAX,
         prune_after: Duration::ZERO,
-        floor_lasts: FLOOR_LASTS,
+        has_floors_by_clock: true,
         ..config.settings.clone()
     };
     let mut others = config.servers.iter().skip(1);

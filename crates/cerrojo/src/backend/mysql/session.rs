@@ -74,7 +74,7 @@ pub(super) async fn open(config: &Config, server: &Server, lacks_tls: bool) -> A
             Err(Error::Driver(DriverError::NoClientSslFlagFromServer))
                 if may_be_plain && ssl.is_some() =>
             {
-                ssl = None
+                ssl = None;
             }
             answer => break answer.map_err(|error| of_login(&error))?,
         }
