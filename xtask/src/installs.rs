@@ -176,11 +176,12 @@ fn finds_a_host_without_modules(site: &Site) -> Outcome {
 }
 
 /// The modules that need a feature.
-const MODULES: [&str; 10] = [
+const MODULES: [&str; 11] = [
     "backend/etcd",
     "backend/http",
     "backend/kubernetes",
     "backend/local",
+    "backend/mysql",
     "backend/postgres",
     "backend/redis",
     "backend/redlock",
@@ -237,9 +238,10 @@ fn documents_every_feature(site: &Site) -> Outcome {
 const INSTALLED: &str = ".local/bin/cerrojo";
 
 /// A scheme of each store, as the program lists them when it refuses a URL.
-const STORES: [&str; 9] = [
+const STORES: [&str; 10] = [
     "local:",
     "postgres:",
+    "mysql:",
     "etcd:",
     "zookeeper:",
     "kubernetes:",

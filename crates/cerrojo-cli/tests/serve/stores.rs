@@ -2,7 +2,9 @@
 
 use std::{thread, time::Duration};
 
-use cerrojo_testbed::{EtcdServer, KubeCluster, PostgresServer, RedisServer, ZooKeeperServer};
+use cerrojo_testbed::{
+    EtcdServer, KubeCluster, MySqlServer, PostgresServer, RedisServer, ZooKeeperServer,
+};
 use cerrojo_tests::{is_long, stores::KubeStore};
 use libtest_mimic::Trial;
 use serde_json::json;
@@ -23,8 +25,9 @@ pub(crate) fn tests() -> Vec<Trial> {
         needing(&["redis-server"], a_job_whose_lease_ends_before_its_record_may_ask_again),
         needing(&["redis-server"], redlock_breaks_an_unlisted_holder_only_by_its_id),
     ];
-    // A cluster starts slowly, and a bucket has the same queue.
+    // These servers start slowly, and a bucket has the same queue.
     all.extend(is_long().then(|| needing(KubeCluster::PROGRAMS, kubernetes_serves_a_round)));
+    all.extend(is_long().then(|| needing(MySqlServer::PROGRAMS, mysql_serves_a_round)));
     all
 }
 
@@ -41,6 +44,14 @@ fn postgres_serves_a_round() {
     let postgres = PostgresServer::builder().fast().start().unwrap();
     postgres.create_role("locker", "SUPERUSER").unwrap();
     let store = format!("{}?{PATIENT}", postgres.url("locker", "app"));
+    let init = cerrojo(&store, &["store", "init"]).output().unwrap();
+    assert!(init.status.success(), "{init:?}");
+    round(&store);
+}
+
+fn mysql_serves_a_round() {
+    let mysql = MySqlServer::start().unwrap();
+    let store = format!("{}?{PATIENT}", mysql.url());
     let init = cerrojo(&store, &["store", "init"]).output().unwrap();
     assert!(init.status.success(), "{init:?}");
     round(&store);

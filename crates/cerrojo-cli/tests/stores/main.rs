@@ -14,6 +14,7 @@
 
 mod etcd;
 mod kubernetes;
+mod mysql;
 mod postgres;
 mod redis;
 mod suite;
@@ -34,6 +35,7 @@ fn main() -> ExitCode {
     let stores = [
         kubernetes::tests(),
         zookeeper::tests(),
+        mysql::tests(),
         postgres::tests(),
         etcd::tests(),
         redis::tests(),

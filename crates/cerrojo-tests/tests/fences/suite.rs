@@ -3,6 +3,7 @@
 mod files;
 mod keys;
 mod layer;
+mod mysql;
 mod objects;
 mod own_store;
 mod planted;
@@ -34,6 +35,8 @@ macro_rules! set_ups {
             $each(tables::TRIGGER, "postgres"),
             $each(tables::ROW_TRIGGER, "postgres"),
             $each(own_store::POSTGRES, "postgres"),
+            $each(mysql::TABLE, "mariadbd"),
+            $each(mysql::OWN, "mariadbd"),
             $each(layer::ON_FOLDER, "sh"),
             $each(layer::ON_REDIS, "redis-server"),
             $each(layer::ON_POSTGRES, "postgres"),

@@ -88,7 +88,7 @@ pub(crate) fn dead_waiters_leave(world: &World) {
     world.leave("frozen", stopped);
 }
 
-/// The waiters of a bucket and of Kubernetes send no heartbeats. A place ends only when it is in somebody's way.
+/// The waiters of a bucket, of Kubernetes and of MySQL send no heartbeats. A place ends only when it is in somebody's way.
 pub(crate) fn dead_waiters_are_evicted(world: &World) {
     let _readers =
         ["killed", "stopped"].map(|name| world.enter(name, &[name, "-s", "--ttl", "10m"]));

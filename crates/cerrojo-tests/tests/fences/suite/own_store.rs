@@ -83,9 +83,9 @@ pub(super) const ZOOKEEPER: SetUp<Own<ZooKeeperServer>, OfZooKeeper> = SetUp {
 };
 
 pub(super) struct Own<S> {
-    url: String,
-    server: S,
-    restart: fn(&mut S) -> Result<(), Failure>,
+    pub(super) url: String,
+    pub(super) server: S,
+    pub(super) restart: fn(&mut S) -> Result<(), Failure>,
 }
 
 impl<S> Storage for Own<S> {
@@ -102,7 +102,7 @@ impl<S> Storage for Own<S> {
     }
 }
 
-fn rejection(error: Error) -> Rejection {
+pub(super) fn rejection(error: Error) -> Rejection {
     if error.kind() == ErrorKind::Lost { Rejection::Refused } else { error.into() }
 }
 

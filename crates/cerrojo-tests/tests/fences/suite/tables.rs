@@ -88,7 +88,7 @@ impl Client for OfTable {
     }
 }
 
-fn of_table(error: TableError) -> Rejection {
+pub(super) fn of_table(error: TableError) -> Rejection {
     match error {
         TableError::Stale(_) | TableError::OtherStore { .. } | TableError::ReadOnly(_) => {
             Rejection::Refused
