@@ -3,7 +3,7 @@
 use std::{any::Any, io, time::Duration};
 
 use cerrojo_testbed::{
-    EtcdServer, KubeCluster, KubeUser, PostgresServer, RedisServer, ZooKeeperServer,
+    EtcdServer, KubeCluster, KubeUser, MySqlServer, PostgresServer, RedisServer, ZooKeeperServer,
 };
 
 /// The URL of a store, and its servers.
@@ -40,6 +40,12 @@ pub const STORES: [Row; 5] = [
         Ok((format!("zookeeper://{}", server.address()), Box::new(server)))
     }),
 ];
+
+/// A store in MariaDB or MySQL. It is not among [`STORES`], because the tests of a rollout give those to earlier releases.
+pub const MYSQL: Row = ("mysql", "mariadbd", || {
+    let server = MySqlServer::start()?;
+    Ok((server.url(), Box::new(server)))
+});
 
 /// A store in Kubernetes. It is not among [`STORES`], because a cluster starts slowly, and so tests share one.
 #[derive(Debug)]

@@ -9,10 +9,10 @@ use futures_util::{FutureExt, future::try_join_all};
 use libtest_mimic::Trial;
 use tokio::runtime::Runtime;
 
-use crate::site::{ENDLESS_MS, behind_proxy, connect, on};
+use crate::site::{ENDLESS_MS, behind_proxy, connect, holder, on, one_thread};
 
 pub(crate) fn tests() -> Vec<Trial> {
-    let stores = &["local", "postgres", "redis", "kubernetes"];
+    let stores = &["local", "postgres", "mysql", "redis", "kubernetes"];
     // Proves: clean-up
     let name = "a_request_that_does_not_wait_is_not_refused_by_a_guard_that_was_dropped";
     let mut tests = on(name, stores, asks_again);
@@ -23,14 +23,17 @@ pub(crate) fn tests() -> Vec<Trial> {
     let name = "a_writer_that_was_refused_keeps_no_reader_out";
     tests.extend(on(
         name,
-        &["local", "postgres", "redis", "redlock", "etcd", "zookeeper", "kubernetes"],
+        &["local", "postgres", "mysql", "redis", "redlock", "etcd", "zookeeper", "kubernetes"],
         refused_writer,
     ));
     // Proves: clean-up
     let name = "the_end_of_a_runtime_releases_all_its_locks_together";
-    tests.extend(on(name, &["postgres", "redis"], |url| all_are_released(url, 300)));
+    tests.extend(on(name, &["postgres", "mysql", "redis"], |url| all_are_released(url, 300)));
     // An API server writes only a few hundred times a second, and a busy one far less.
     tests.extend(on(name, &["kubernetes"], |url| all_are_released(url, 5)));
+    // Proves: clean-up
+    let name = "the_end_of_a_runtime_does_not_wait_for_its_unfinished_calls";
+    tests.extend(on(name, &["mysql", "redis"], calls_are_under_way));
     tests
 }
 
@@ -98,6 +101,19 @@ fn all_are_released(url: &str, count: usize) -> Outcome {
         proxy.flow(Direction::ToServer)?;
         proxy.delay(Direction::ToServer, millis(15))?;
     }
+    Ok(())
+}
+
+/// A runtime drops its tasks one by one. So while one lock is released, the calls of other tasks still exist, but stand still.
+fn calls_are_under_way(url: &str) -> Outcome {
+    let runtime = one_thread();
+    let locks = runtime.block_on(connect(url))?;
+    let guard = runtime.block_on(locks.acquire("job").ttl(ttl(ENDLESS_MS)).into_future())?;
+    let look = async |number: u32| locks.holder(&format!("other/{number}").parse()?).await;
+    let mut calls = Vec::from_iter((0..40).map(look).map(Box::pin));
+    runtime.block_on(async { calls.iter_mut().for_each(|call| drop(call.now_or_never())) });
+    drop((guard, runtime));
+    assert_eq!(holder(url, "job")?, None, "the lock is left");
     Ok(())
 }
 

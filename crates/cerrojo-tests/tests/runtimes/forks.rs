@@ -19,6 +19,7 @@ pub(crate) const ROLE: &str = "fork";
 pub(crate) const IDLE_ROLE: &str = "fork-without-a-runtime";
 pub(crate) const CALLING_ROLE: &str = "fork-during-calls";
 pub(crate) const LOOKING_ROLE: &str = "fork-during-a-look";
+pub(crate) const BORROWING_ROLE: &str = "fork-and-use-the-parents-store";
 pub(crate) const RETRYING_ROLE: &str = "fork-during-retries";
 
 const HELD: [&str; 3] = ["dropped", "released", "outlives"];
@@ -26,18 +27,26 @@ const HELD: [&str; 3] = ["dropped", "released", "outlives"];
 pub(crate) fn tests() -> Vec<Trial> {
     // Proves: owner-only
     let name = "a_forked_child_neither_releases_nor_renews_nor_waits_for_its_parent";
-    let mut all = on(name, &["postgres", "redis", "redlock", "kubernetes"], child_changes_nothing);
+    let mut all =
+        on(name, &["postgres", "mysql", "redis", "redlock", "kubernetes"], child_changes_nothing);
     let name = "a_guard_in_a_forked_child_looks_held_no_longer_than_its_validity";
     all.extend(on(name, &["redis"], childs_guard_expires));
     let name = "a_forked_child_neither_sends_its_parents_calls_nor_reads_their_answers";
-    all.extend(on(name, &["postgres", "redis", "kubernetes"], child_leaves_connections_alone));
+    all.extend(on(
+        name,
+        &["postgres", "mysql", "redis", "kubernetes"],
+        child_leaves_connections_alone,
+    ));
     let name = "a_forked_child_retries_no_release_of_its_parent";
-    all.extend(on(name, &["redis", "kubernetes"], child_retries_nothing));
+    all.extend(on(name, &["mysql", "redis", "kubernetes"], child_retries_nothing));
+    let name = "a_forked_childs_own_call_uses_no_connection_of_its_parent";
+    all.extend(on(name, &["mysql", "redis"], |url| child_sends_nothing(BORROWING_ROLE, url)));
+    // On `mysql` a request never waits in a connection: the first poll of its call sends it.
     let name = "a_forked_child_sends_no_request_of_its_parent";
-    all.extend(on(name, &["kubernetes"], child_sends_nothing));
+    all.extend(on(name, &["kubernetes"], |url| child_sends_nothing(LOOKING_ROLE, url)));
     let on_s3 = Trial::test(format!("s3::{name}"), || {
         let server = BucketServer::start(Cloud::S3)?;
-        child_sends_nothing(&server.url("locks"))
+        child_sends_nothing(LOOKING_ROLE, &server.url("locks"))
     });
     all.push(on_s3.with_ignored_flag(need(Cloud::S3.program()).is_ignored()));
     all
@@ -203,9 +212,9 @@ pub(crate) fn play_retrying(url: &str) -> Result<()> {
     Ok(())
 }
 
-fn child_sends_nothing(url: &str) -> Outcome {
+fn child_sends_nothing(role: &str, url: &str) -> Outcome {
     let (fork, (proxy, url)) = (Fork::new()?, behind_proxy(url)?);
-    let mut parent = start_parent(&fork, LOOKING_ROLE, &url)?;
+    let mut parent = start_parent(&fork, role, &url)?;
     assert_eq!(parent.line(LONG)?, "connected");
     let before = proxy.counts()?.to_server.arrived;
     assert_eq!(parent.ask("fork", LONG)?, "child ended");
@@ -224,6 +233,22 @@ pub(crate) fn play_looking(url: &str) -> Result<()> {
     let mut look = Box::pin(async { locks.holder(&"free".parse()?).await });
     runtime.block_on(async { assert!((&mut look).now_or_never().is_none()) });
     let_child_run(&runtime);
+    say(&format!("holder: {:?}", runtime.block_on(look)?));
+    Ok(())
+}
+
+/// The child begins a call on the store and the runtime that it has inherited. On a shared socket, it could take its parent's answer.
+pub(crate) fn play_borrowing(url: &str) -> Result<()> {
+    let runtime = one_thread();
+    let locks = runtime.block_on(connect(url))?;
+    say("connected");
+    io::stdin().lines().next();
+    let look = async { locks.holder(&"free".parse()?).await };
+    if !fork_and_wait() {
+        drop(runtime.block_on(async { clock::within(millis(900), look).await }));
+        std::process::exit(0);
+    }
+    io::stdin().lines().next();
     say(&format!("holder: {:?}", runtime.block_on(look)?));
     Ok(())
 }

@@ -15,7 +15,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         on("a_release_ends_although_the_runtime_of_its_guard_is_idle", &["local"], release),
         on(
             "a_call_works_or_names_the_idle_runtime_that_opened_the_store",
-            &["postgres", "kubernetes"],
+            &["postgres", "mysql", "kubernetes"],
             calls,
         ),
     ];

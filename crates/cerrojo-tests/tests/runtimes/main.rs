@@ -30,6 +30,7 @@ fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
         forks::IDLE_ROLE => forks::play_idle(url),
         forks::CALLING_ROLE => forks::play_calling(url),
         forks::LOOKING_ROLE => forks::play_looking(url),
+        forks::BORROWING_ROLE => forks::play_borrowing(url),
         forks::RETRYING_ROLE => forks::play_retrying(url),
         detaching::GIVING_UP_ROLE => detaching::play_giving_up(url, more),
         _ => panic!("no role {role} {more:?}"),

@@ -9,7 +9,7 @@ use cerrojo::{AnyLocker, OwnerId};
 use cerrojo_testbed::{KubeCluster, Proxy, Shared, need};
 use cerrojo_tests::{
     Outcome, connected, runtime,
-    stores::{KubeStore, Running, STORES},
+    stores::{KubeStore, MYSQL, Running, STORES},
 };
 use libtest_mimic::Trial;
 use tokio::runtime::{Builder, Runtime};
@@ -25,7 +25,7 @@ pub(crate) fn on(name: &str, stores: &[&'static str], proof: fn(&str) -> Outcome
         if *store == "kubernetes" {
             return on_kubernetes(name, proof);
         }
-        let row = STORES.into_iter().find(|(name, ..)| name == store);
+        let row = STORES.into_iter().chain([MYSQL]).find(|(name, ..)| name == store);
         let is_ignored = row.is_some_and(|(_, program, _)| need(program).is_ignored());
         let start = row.map_or(local as fn() -> _, |(.., start)| start);
         let test = Trial::test(format!("{store}::{name}"), move || {
