@@ -95,6 +95,7 @@ const PARTS: &[Part] = &[
     part("faults-kubernetes", Work::Tests(KUBERNETES, &["--skip=[variants]"])),
     part("faults-mysql", Work::Tests(MYSQL, &["--skip=[variants]"])),
     part("command-kubernetes", Work::Tests(&["cerrojo-cli/stores"], &["kubernetes::"])),
+    part("command-mysql", Work::Tests(&["cerrojo-cli/stores"], &["mysql::"])),
     part("command-zookeeper", Work::Tests(&["cerrojo-cli/stores"], &["zookeeper::"])),
     part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
     part("crowds", Work::Tests(CROWDED, &[THOUSAND, "--skip=[variants]"])),
@@ -166,7 +167,9 @@ const LEFT_TO_PARTS: &[(&str, &str)] = &[
     // Buckets have the same engine, and run these.
     ("cerrojo-tests/kubernetes", "may_be_dropped_at_any_poll"),
     ("cerrojo-tests/mysql", "[clusters]"),
+    ("cerrojo-tests/mysql", "[faults]"),
     ("cerrojo-cli/stores", "kubernetes::"),
+    ("cerrojo-cli/stores", "mysql::"),
     ("cerrojo-cli/stores", "zookeeper::"),
     ("cerrojo-cli/guides", "bucket::"),
     ("cerrojo-cli/serve_files", "outlasts_"),
