@@ -17,9 +17,6 @@ use crate::{blocking::block_on, interrupt};
 const ACCOUNT: &str = "lab";
 const PASSWORD: &str = "lab-secret";
 
-/// A client may take its next token from a reading of the server's clock that is this old. A real restore or failover takes longer.
-const OUTAGE_MIN: Duration = Duration::from_secs(1);
-
 #[derive(Debug)]
 pub(crate) struct MySql {
     server: MySqlServer,
@@ -130,7 +127,7 @@ impl Servers for MySql {
 
     /// Tokens come from the server's clock. They rise over a restore only if that clock has passed every time that it has shown.
     fn restore(&self, _: Duration) -> io::Result<()> {
-        let end = self.clock().caught_up_at.max(Instant::now() + OUTAGE_MIN);
+        let end = self.clock().caught_up_at;
         self.copy.restore(|copy| self.server.restore(copy))?;
         interrupt::sleep(end.remaining())
     }
