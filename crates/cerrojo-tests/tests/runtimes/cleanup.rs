@@ -28,7 +28,9 @@ pub(crate) fn tests() -> Vec<Trial> {
     ));
     // Proves: clean-up
     let name = "the_end_of_a_runtime_releases_all_its_locks_together";
-    tests.extend(on(name, &["postgres", "mysql", "redis"], |url| all_are_released(url, 300)));
+    tests.extend(on(name, &["postgres", "redis"], |url| all_are_released(url, 300)));
+    // Each release is a read and a write, and eight run at a time.
+    tests.extend(on(name, &["mysql"], |url| all_are_released(url, 100)));
     // An API server writes only a few hundred times a second, and a busy one far less.
     tests.extend(on(name, &["kubernetes"], |url| all_are_released(url, 5)));
     // Proves: clean-up
