@@ -1,11 +1,6 @@
 //! The options of a server.
 
-use std::io;
-
-use super::{
-    flavour::{Flavour, path_option},
-    server::MySqlServer,
-};
+use super::flavour::{Flavour, path_option};
 use crate::certificates::Certificates;
 
 /// The options of a server that is not started yet. The builder can be used more than once.
@@ -43,14 +38,14 @@ impl MySqlBuilder {
             .option("--require-secure-transport=ON")
     }
 
-    /// Lets the test set the server's wall clock with [`MySqlServer::set_clock_nanos`].
+    /// Lets the test set the server's wall clock with [`set_clock_nanos`](crate::MySqlServer::set_clock_nanos).
     #[must_use]
     pub fn clock_skew(mut self) -> Self {
         self.has_clock_skew = true;
         self
     }
 
-    /// Lets the test cut the power with [`MySqlServer::lose_power`].
+    /// Lets the test cut the power with [`lose_power`](crate::MySqlServer::lose_power).
     #[must_use]
     pub fn power_loss(mut self) -> Self {
         self.has_power_loss = true;
@@ -58,7 +53,7 @@ impl MySqlBuilder {
     }
 
     /// Writes a binary log with GTIDs and syncs it at each commit, so that the server can have a
-    /// [replica](MySqlServer::replica).
+    /// [replica](crate::MySqlServer::replica).
     #[must_use]
     pub fn binary_log(self) -> Self {
         let logging = self.option("--log-bin=binlog").option("--sync-binlog=1");
@@ -68,16 +63,5 @@ impl MySqlBuilder {
                 logging.option("--gtid-mode=ON").option("--enforce-gtid-consistency=ON")
             }
         }
-    }
-
-    /// Starts the server, and waits until it answers.
-    ///
-    /// # Errors
-    ///
-    /// When a [program](MySqlServer::PROGRAMS) is missing, or the server ends or does not answer in time; the error shows its
-    /// log. Also when a shim is asked for and `cc` is missing.
-    pub fn start(&self) -> io::Result<MySqlServer> {
-        let server = MySqlServer::new(self.clone())?;
-        server.restart().map(|()| server)
     }
 }

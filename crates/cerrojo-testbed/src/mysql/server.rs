@@ -40,6 +40,19 @@ pub struct MySqlServer {
     power: Option<PowerLoss>,
 }
 
+impl MySqlBuilder {
+    /// Starts the server, and waits until it answers.
+    ///
+    /// # Errors
+    ///
+    /// When a [program](MySqlServer::PROGRAMS) is missing, or the server ends or does not answer in time; the error shows its
+    /// log. Also when a shim is asked for and `cc` is missing.
+    pub fn start(&self) -> io::Result<MySqlServer> {
+        let server = MySqlServer::new(self.clone())?;
+        server.restart().map(|()| server)
+    }
+}
+
 impl MySqlServer {
     /// The programs to [`need`](crate::need()).
     pub const PROGRAMS: &[&str] = &["mariadbd", "mariadb-install-db", "mariadb", "mariadb-dump"];

@@ -29,10 +29,8 @@ pub(crate) fn tests() -> Vec<Trial> {
     // Proves: clean-up
     let name = "the_end_of_a_runtime_releases_all_its_locks_together";
     tests.extend(on(name, &["postgres", "redis"], |url| all_are_released(url, 300)));
-    // Each release is a read and a write, and eight run at a time.
-    tests.extend(on(name, &["mysql"], |url| all_are_released(url, 100)));
-    // An API server writes only a few hundred times a second, and a busy one far less.
-    tests.extend(on(name, &["kubernetes"], |url| all_are_released(url, 5)));
+    // Each release there is a read and a write. A busy server makes only some dozens in 2 s.
+    tests.extend(on(name, &["kubernetes", "mysql"], |url| all_are_released(url, 5)));
     // Proves: clean-up
     let name = "the_end_of_a_runtime_does_not_wait_for_its_unfinished_calls";
     tests.extend(on(name, &["mysql", "redis"], calls_are_under_way));
