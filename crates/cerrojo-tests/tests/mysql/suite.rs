@@ -83,8 +83,9 @@ impl Harness for MySqlHarness {
             Jobs,
         ];
         // Two clients have 8 connections each, and the proxy has two ends of each.
-        all.into_iter()
-            .fold(Capabilities::none().with_descriptors_max(2 * 8 * 3), Capabilities::with)
+        let none = Capabilities::none().with_descriptors_max(2 * 8 * 3);
+        // A busy server commits a few hundred times a second, and a thousand waiters want their turns.
+        all.into_iter().fold(none.with_releases_max(100), Capabilities::with)
     }
 
     async fn fresh(&self) -> Result<Namespace<Self>> {

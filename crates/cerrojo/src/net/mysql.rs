@@ -84,7 +84,7 @@ pub(crate) struct Answers {
 /// Sends statements in one round trip. The server stops at the first one that fails.
 ///
 /// **Galera can roll a transaction back between two statements of one request, and report no error.** So a statement whose success
-/// matters is sent alone, or the request checks its own outcome.
+/// matters is sent alone, or a savepoint shows later that the transaction is still the same.
 pub(crate) async fn send(to: &mut impl Queryable, sql: &str) -> mysql_async::Result<Answers> {
     let (mut results, mut answers) = (to.query_iter(sql.trim_end()).await?, Answers::default());
     loop {

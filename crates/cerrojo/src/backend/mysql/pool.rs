@@ -7,7 +7,6 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use mysql_async::from_row_opt;
 use tokio::{
     runtime::{self, Handle},
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
@@ -36,11 +35,11 @@ const IDLE_MAX: Duration = Duration::from_secs(120);
 /// How long a server has to itself, before the next one is tried beside it.
 const HEAD_START: Duration = Duration::from_secs(1);
 
-/// A transaction is one request, but stays open if one of its statements fails. Then the server waits only 2 s for a frozen client.
-/// After a rollback in the middle, the savepoint is gone, and so the rest is not committed.
+/// A transaction stays open if one of its statements fails. Then the server waits only 2 s for a frozen client. After a rollback in
+/// the middle, the savepoint is gone, and so the rest is not committed.
 const BEGIN: &str = "SET autocommit = 0, wait_timeout = 2; SAVEPOINT whole;";
-const COMMIT: &str = "RELEASE SAVEPOINT whole; COMMIT; SET autocommit = 1, wait_timeout = DEFAULT;";
-const ROLLBACK: &str = "ROLLBACK; SET autocommit = 1, wait_timeout = DEFAULT";
+const CHECK: &str = "RELEASE SAVEPOINT whole";
+const RESET: &str = "SET autocommit = 1, wait_timeout = DEFAULT";
 
 pub(super) struct Pool {
     pub(super) config: Config,
@@ -76,13 +75,15 @@ struct Turn {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Statements that commit together. Each ends with a semicolon.
-pub(super) struct Transaction<'a> {
-    pub(super) sql: &'a str,
-    /// A query that counts one row if the transaction was made. Only Galera needs it: see [`send`].
-    pub(super) check: &'a str,
-    /// It locks rows that a guarded transaction may have. Any other wait that times out means that the server is blocked.
-    pub(super) may_be_guarded: bool,
+/// What the statements of a request are.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Work {
+    /// Each commits by itself.
+    Single,
+    /// A transaction. If it waits for a row in vain, the server is blocked.
+    Transaction,
+    /// A transaction that locks rows which a guarded transaction may have.
+    BehindGuards,
 }
 
 /// Why a request has failed, with the server's code if it has sent one.
@@ -119,32 +120,20 @@ impl Pool {
 
     /// Sends statements that each commit by themselves. It has no time limit of its own.
     pub(super) async fn run(self: &Arc<Self>, sql: &str) -> Result<Answers, Failure> {
-        self.request(self.take_turn().await?, sql, None).await
+        self.request(self.take_turn().await?, &[sql], Work::Single).await
     }
 
-    /// Sends a transaction with its commit. Returns whether it has changed a row.
+    /// Sends statements as one transaction, and commits it. Each must end with a semicolon.
     pub(super) async fn commit(
         self: &Arc<Self>,
-        transaction: &Transaction<'_>,
-    ) -> Result<bool, Failure> {
-        let (turn, is_galera) = (self.take_turn().await?, self.is_galera());
-        let sql = format!(
-            "{BEGIN} {} {COMMIT} {}",
-            transaction.sql,
-            if is_galera { transaction.check } else { "" }
-        );
-        let unknown = |why: String| RequestError::new(Cause::Overloaded, why).into();
-        match self.request(turn, &sql, Some(transaction)).await {
-            Ok(answers) if !is_galera || answers.changed_rows == 0 => Ok(answers.changed_rows > 0),
-            Ok(mut answers) => match answers.rows.pop().map(from_row_opt::<u64>) {
-                Some(Ok(1)) => Ok(true),
-                _ => Err(unknown("the write was replaced at once, or rolled back".to_owned())),
-            },
-            // The node may have lost its quorum only after the commit.
-            Err(failure) if is_galera && failure.error.cause == Cause::Unreachable => {
-                Err(unknown(failure.error.to_string()))
-            }
-            Err(failure) => Err(failure),
+        sql: &str,
+        work: Work,
+    ) -> Result<Answers, Failure> {
+        let (turn, changes) = (self.take_turn().await?, format!("{BEGIN} {sql} {CHECK}"));
+        match self.is_galera() {
+            // Only the answer to a lone COMMIT can be trusted there: see `send`.
+            true => self.request(turn, &[&changes, "COMMIT", RESET], work).await,
+            false => self.request(turn, &[&format!("{changes}; COMMIT; {RESET}")], work).await,
         }
     }
 
@@ -156,28 +145,37 @@ impl Pool {
 
     /// Only a conflict leaves the connection in use. Any other failure, or no answer in time, has probably hit the other
     /// connections too. So the next request makes a new one, and tries the next server first.
+    ///
+    /// Each part takes one round trip. The answers are those of the first.
     async fn request(
         &self,
         mut turn: Turn,
-        sql: &str,
-        transaction: Option<&Transaction<'_>>,
+        parts: &[&str],
+        work: Work,
     ) -> Result<Answers, Failure> {
         let (server, connection) = (turn.link.server, &mut *turn.link.session);
         let failed = OnDrop::new(|| {
             self.pass_over(server);
             self.forget_connections();
         });
-        let answer = send(connection, sql).await;
+        let all = async {
+            let mut first = None;
+            for sql in parts {
+                first.get_or_insert(send(connection, sql).await?);
+            }
+            Ok(first.unwrap_or_default())
+        };
+        let answer = all.await;
         let is_usable = match &answer {
             Ok(_) => true,
             Err(error) => {
                 let is_conflict = match code_of(error) {
-                    Some(code) if ROW_IS_LOCKED.contains(&code) => {
-                        transaction.is_some_and(|it| it.may_be_guarded)
-                    }
+                    Some(code) if ROW_IS_LOCKED.contains(&code) => work == Work::BehindGuards,
                     code => is_busy(error) || code == Some(DUPLICATE),
                 };
-                is_conflict && (transaction.is_none() || send(connection, ROLLBACK).await.is_ok())
+                is_conflict
+                    && (work == Work::Single
+                        || send(connection, &format!("ROLLBACK; {RESET}")).await.is_ok())
             }
         };
         failed.run_if(!is_usable);

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     poller::Poller,
-    pool::{Pool, Transaction},
+    pool::{Pool, Work},
     rows::{IS_PRIMARY, Id, MICROS, NOW, Rows, Version, columns, part},
 };
 use crate::{
@@ -26,6 +26,7 @@ use crate::{
 };
 
 const PAGE: usize = 1_000;
+const GUARDED: &str = "a guarded transaction of the holder is still open: end it first";
 
 pub(super) struct Table {
     pub(super) rows: Arc<Rows>,
@@ -78,23 +79,17 @@ impl Table {
                 "UPDATE {table} SET uses = 0 WHERE FALSE LIMIT 0; DELETE FROM {table} WHERE FALSE LIMIT 0; {sql}"
             );
         }
-        let (check, may_be_guarded) = (
-            &format!("SELECT COUNT(*) FROM {table} r WHERE {}", write.is_made()),
-            !new.left.is_empty(),
-        );
-        let is_made =
-            pool.commit(&Transaction { sql: &sql, check, may_be_guarded }).await.map_err(
-                |failure| match may_be_guarded
-                    && failure.code.is_some_and(|code| ROW_IS_LOCKED.contains(&code))
-                {
-                    true => RequestError::guarded(
-                        "a guarded transaction of the holder is still open: end it first",
-                    ),
-                    false => failure.error,
-                },
-            )?;
+        let work = if new.left.is_empty() { Work::Transaction } else { Work::BehindGuards };
+        let is_guarded = |code| work == Work::BehindGuards && ROW_IS_LOCKED.contains(&code);
+        let changed_rows = match pool.commit(&sql, work).await {
+            Ok(answers) => answers.changed_rows,
+            Err(failure) if failure.code.is_some_and(is_guarded) => {
+                return Err(RequestError::guarded(GUARDED));
+            }
+            Err(failure) => return Err(failure.error),
+        };
         self.has_rights.store(true, Relaxed);
-        if is_made { Ok(()) } else { Err(RequestError::conflict()) }
+        if changed_rows == 0 { Err(RequestError::conflict()) } else { Ok(()) }
     }
 }
 
@@ -180,11 +175,6 @@ impl Write<'_> {
         !matches!(self.old, Some(Version::Row(_)))
     }
 
-    /// The condition that the row `r` is the record with the new version.
-    fn is_made(&self) -> String {
-        format!("r.name = {} AND r.token = 0 AND r.version = {}", self.name, self.id)
-    }
-
     /// The statement that compares and swaps.
     fn record(&self) -> String {
         let Self { table, name, part, id, new, old } = self;
@@ -211,7 +201,8 @@ impl Write<'_> {
 
     /// The statements for the grants change nothing unless the record has the new version.
     fn with_grants(&self, store: StoreId, locking: &str) -> String {
-        let (Self { table, name, new, .. }, is_made) = (self, self.is_made());
+        let Self { table, name, id, new, .. } = self;
+        let is_made = format!("r.name = {name} AND r.token = 0 AND r.version = {id}");
         let lock = |it: &Grant| {
             format!("SELECT 1 FROM {table} WHERE name = {name} AND token = {} {locking};", it.token)
         };
