@@ -112,6 +112,7 @@ impl Builder {
             })
         };
         let settings = &pool.config.settings;
+        pool.get_ready().await.map_err(|error| error.at(&settings.url))?;
         settings.patience().repeat(make).await.map_err(|error| error.at(&settings.url))?;
         open(&pool).await
     }

@@ -10,6 +10,8 @@ use crate::net::{
 pub(super) const DUPLICATE: u16 = 1062;
 pub(super) const NO_DATABASE: u16 = 1049;
 const NO_RIGHT_TO_DATABASE: u16 = 1044;
+/// A server without InnoDB, or without Galera, does not know their settings.
+pub(super) const NO_VARIABLE: u16 = 1193;
 const NO_COLUMN: u16 = 1054;
 /// A read-only server, or a node of a cluster that has no quorum.
 const NOT_SERVING: [u16; 4] = [1290, 1792, 1836, 1047];

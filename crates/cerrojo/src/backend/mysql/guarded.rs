@@ -12,7 +12,7 @@ use mysql_async::{Conn, Transaction, prelude::Queryable};
 
 use super::{
     backend::MySql,
-    error::{NO_DATABASE, of_request, said},
+    error::{NO_DATABASE, NO_VARIABLE, of_request, said},
     rows::{IS_PRIMARY, Rows, columns},
     session::{Session, closing},
 };
@@ -175,7 +175,10 @@ impl MySql {
         };
         // Another node of Galera may not have the grant yet.
         let (own_wait, wait) = match rows.pool.is_galera() {
-            true => (", ', wsrep_sync_wait = ', @@wsrep_sync_wait", ", wsrep_sync_wait = 3"),
+            true => (
+                ", ', wsrep_sync_wait = ', @@wsrep_sync_wait",
+                ", wsrep_sync_wait = @@wsrep_sync_wait | 3",
+            ),
             false => ("", ""),
         };
         // Without autocommit, a statement that follows a rollback by the server is not committed, and `commit` misses the savepoint.
@@ -297,7 +300,9 @@ impl GuardStatement {
         let (url, limit) = (&settings.url, settings.call_limit);
         match clock::within(limit, entering).await {
             Ok(Ok(entered)) => entered,
-            Ok(Err(error)) if matches!(code_of(&error), Some(NO_TABLE | NO_DATABASE)) => {
+            Ok(Err(error))
+                if matches!(code_of(&error), Some(NO_TABLE | NO_DATABASE | NO_VARIABLE)) =>
+            {
                 Err(self.elsewhere(url))
             }
             Ok(Err(error)) => Err(of_request(&error).at(url).with_source(error)),

@@ -144,7 +144,7 @@ impl Pool {
     }
 
     /// Only a conflict leaves the connection in use. Any other failure, or no answer in time, has probably hit the other
-    /// connections too. So the next request makes a new one, and tries the next server first.
+    /// connections too. So the next request makes a new one.
     ///
     /// Each part takes one round trip. The answers are those of the first.
     async fn request(
@@ -158,31 +158,30 @@ impl Pool {
             self.pass_over(server);
             self.forget_connections();
         });
-        let all = async {
-            let mut first = None;
-            for sql in parts {
-                first.get_or_insert(send(connection, sql).await?);
+        let (mut answer, mut is_usable) = (Ok(None), true);
+        for sql in parts {
+            match send(connection, sql).await {
+                Ok(answers) => answer = answer.map(|first: Option<_>| first.or(Some(answers))),
+                // The commit was made.
+                Err(_) if *sql == RESET => is_usable = false,
+                Err(error) => {
+                    let is_conflict = match code_of(&error) {
+                        Some(code) if ROW_IS_LOCKED.contains(&code) => work == Work::BehindGuards,
+                        code => is_busy(&error) || code == Some(DUPLICATE),
+                    };
+                    let undo = format!("ROLLBACK; {RESET}");
+                    is_usable = is_conflict
+                        && (work == Work::Single || send(connection, &undo).await.is_ok());
+                    answer = Err(Failure { code: code_of(&error), error: of_request(&error) });
+                    break;
+                }
             }
-            Ok(first.unwrap_or_default())
-        };
-        let answer = all.await;
-        let is_usable = match &answer {
-            Ok(_) => true,
-            Err(error) => {
-                let is_conflict = match code_of(error) {
-                    Some(code) if ROW_IS_LOCKED.contains(&code) => work == Work::BehindGuards,
-                    code => is_busy(error) || code == Some(DUPLICATE),
-                };
-                is_conflict
-                    && (work == Work::Single
-                        || send(connection, &format!("ROLLBACK; {RESET}")).await.is_ok())
-            }
-        };
+        }
         failed.run_if(!is_usable);
         if is_usable {
             self.keep(turn.link);
         }
-        answer.map_err(|error| Failure { code: code_of(&error), error: of_request(&error) })
+        answer.map(Option::unwrap_or_default)
     }
 
     async fn take_turn(self: &Arc<Self>) -> Answer<Turn> {
@@ -199,11 +198,12 @@ impl Pool {
         // On a slow link this task takes longer than one call, and then serves the next one.
         let (pool, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
         spawn_confined(async move {
-            if let Err(Ok(turn)) =
-                sender.send(pool.open(runtime).await.map(|link| Turn { link, _permit }))
-            {
-                pool.keep(turn.link);
-            }
+            let deliver = |link: Answer<Link>| {
+                if let Err(Ok(turn)) = sender.send(link.map(|link| Turn { link, _permit })) {
+                    pool.keep(turn.link);
+                }
+            };
+            pool.open(runtime, deliver).await;
         });
         receiver.await.map_err(|_| ended())?
     }
@@ -224,16 +224,18 @@ impl Pool {
         idle.iter().rposition(|link| link.runtime == runtime).map(|index| idle.remove(index))
     }
 
+    /// A connection to a server that was passed over is closed.
     fn keep(&self, link: Link) {
-        let idle = &mut self.state.lock().idle;
-        idle.push(Link { used_at: Instant::now(), ..link });
-        if idle.len() > self.config.connections {
+        let State { idle, server, .. } = &mut *self.state.lock();
+        idle.extend((link.server == *server).then(|| Link { used_at: Instant::now(), ..link }));
+        // Those of runtimes that have ended must not pile up.
+        if idle.len() > 2 * self.config.connections {
             idle.remove(0);
         }
     }
 
     /// Tries each server once, beginning with the last one that worked. The next one starts when one has failed, or is slow.
-    async fn open(&self, runtime: runtime::Id) -> Answer<Link> {
+    async fn open(&self, runtime: runtime::Id, deliver: impl FnOnce(Answer<Link>)) {
         let (servers, limit) = (&self.config.servers, self.config.settings.call_limit * 2);
         let (first, lacks_tls) = {
             let state = self.state.lock();
@@ -248,12 +250,12 @@ impl Pool {
         };
         let mut untried = servers.iter().enumerate().cycle().skip(first).take(servers.len());
         let (mut attempts, mut errors) = (FuturesUnordered::new(), Vec::new());
-        loop {
+        deliver(loop {
             attempts.extend(untried.next().map(attempt));
             match clock::within(HEAD_START, attempts.next()).await {
                 Ok(Some((server, _, Ok(opened)))) => {
                     self.note(server, &opened);
-                    return Ok(Link {
+                    break Ok(Link {
                         session: opened.session,
                         server,
                         runtime,
@@ -263,16 +265,19 @@ impl Pool {
                 Ok(Some((_, server, Err(error)))) => errors.push((server, error)),
                 Ok(None) => {
                     self.state.lock().lacks_tls = false;
-                    return Err(summary(errors));
+                    break Err(summary(errors));
                 }
                 Err(_) => {}
             }
-        }
+        });
+        // A server blocks a host that breaks off too many logins.
+        while attempts.next().await.is_some() {}
     }
 
+    /// A node of Galera may take a login and not serve, so the next one comes first. Any other server shows that at the login.
     fn pass_over(&self, server: usize) {
         let (mut state, next) = (self.state.lock(), (server + 1) % self.config.servers.len());
-        if state.server == server && next != server {
+        if state.is_galera && state.server == server && next != server {
             (state.server, state.lacks_tls) = (next, false);
         }
     }

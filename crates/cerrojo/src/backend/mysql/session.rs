@@ -8,7 +8,7 @@ use scopeguard::ScopeGuard;
 
 use super::{
     config::{Config, Server, SslMode},
-    error::{of_login, other_plugin},
+    error::{NO_VARIABLE, of_login, other_plugin},
 };
 use crate::{
     net::{
@@ -28,9 +28,6 @@ const VARIABLES: &str = "SHOW VARIABLES WHERE Variable_name IN ('read_only', 'in
     'log_bin', 'sync_binlog', 'binlog_format', 'wsrep_on', 'group_replication_single_primary_mode')";
 /// Galera's nodes answer reads from their own state, unless the session asks for this.
 const FRESH_READS: &str = "SET wsrep_sync_wait = 1";
-
-/// A server without InnoDB does not know its settings.
-const NO_VARIABLE: u16 = 1193;
 
 /// The driver skips the check of the name by looking for this word in the text of an error. The errors of rustls no longer have
 /// it, but they repeat the name that was expected.

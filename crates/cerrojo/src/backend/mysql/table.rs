@@ -26,7 +26,8 @@ use crate::{
 };
 
 const PAGE: usize = 1_000;
-const GUARDED: &str = "a guarded transaction of the holder is still open: end it first";
+const GUARDED: &str =
+    "a guarded transaction of the holder is still open, or a backup blocks the table";
 
 pub(super) struct Table {
     pub(super) rows: Arc<Rows>,
@@ -66,20 +67,27 @@ impl Table {
     }
 
     async fn write_with_grants(&self, write: &Write<'_>) -> Answer<()> {
-        let (Rows { pool, table, store }, new) = (&*self.rows, write.new);
         // A holder that only renews beside a dead one must not wait. Others should, or one transaction after another could starve them.
-        let wants_to_wait = !new.left.is_empty() && (!new.entered.is_empty() || new.holders == 0);
-        let permit = wants_to_wait.then(|| self.waits.try_acquire().ok()).flatten();
-        let store = *store.get().ok_or_else(RequestError::conflict)?;
-        let mut sql = write
-            .with_grants(store, if permit.is_some() { "FOR UPDATE" } else { "FOR UPDATE NOWAIT" });
+        let may_wait = !write.new.entered.is_empty() || write.new.holders == 0;
+        match self.commit(write, "FOR UPDATE NOWAIT").await {
+            Err(error) if error.is_guarded && may_wait => match self.waits.try_acquire() {
+                Ok(_permit) => self.commit(write, "FOR UPDATE").await,
+                Err(_) => Err(error),
+            },
+            answer => answer,
+        }
+    }
+
+    async fn commit(&self, write: &Write<'_>, locking: &str) -> Answer<()> {
+        let Rows { pool, table, store } = &*self.rows;
+        let mut sql = write.with_grants(*store.get().ok_or_else(RequestError::conflict)?, locking);
         if !self.has_rights.load(Relaxed) {
             // An account that could take a lock, but not give it back, learns of that now.
             sql = format!(
                 "UPDATE {table} SET uses = 0 WHERE FALSE LIMIT 0; DELETE FROM {table} WHERE FALSE LIMIT 0; {sql}"
             );
         }
-        let work = if new.left.is_empty() { Work::Transaction } else { Work::BehindGuards };
+        let work = if write.new.left.is_empty() { Work::Transaction } else { Work::BehindGuards };
         let is_guarded = |code| work == Work::BehindGuards && ROW_IS_LOCKED.contains(&code);
         let changed_rows = match pool.commit(&sql, work).await {
             Ok(answers) => answers.changed_rows,
