@@ -240,7 +240,8 @@ async fn a_release_and_a_break_wait_for_the_open_transaction(site: Site) -> Outc
     let transaction = store.transaction(claim.clone(), site.connection().await?).await?;
     let locks = Locker::new(open(&site.url_at(site.server.port()).replace("40000", "3000")).await?);
     let error = locks.break_lock(&JOB.parse()?, cerrojo::Break::Now).await.unwrap_err();
-    check_error(&error, &[ErrorKind::Unavailable, ErrorKind::Indeterminate], &[JOB])?;
+    let words = [JOB, "guarded transaction"];
+    check_error(&error, &[ErrorKind::Unavailable, ErrorKind::Indeterminate], &words)?;
     assert_eq!(locks.holders(JOB).await?.len(), 1);
     transaction.commit().await?;
     site.locker().await?.break_lock(&JOB.parse()?, cerrojo::Break::Now).await?;

@@ -105,8 +105,8 @@ struct Change<'a, R: Records, T> {
     must_look: bool,
     has_looked: bool,
     may_have_written: bool,
-    /// The store has refused to remove a holder, because of its open transaction.
-    is_guarded: bool,
+    /// The store's refusal to remove a holder, because of its open transaction.
+    guarded: Option<RequestError>,
     /// Why the last write was refused, if it was.
     refusal: Option<Cause>,
 }
@@ -144,7 +144,7 @@ impl<R: Records> Store<R> {
             must_look: false,
             has_looked: false,
             may_have_written: false,
-            is_guarded: false,
+            guarded: None,
             refusal: None,
         };
         loop {
@@ -180,7 +180,7 @@ impl<R: Records, T> Change<'_, R, T> {
                 return Ok(Some(changed));
             }
         }
-        if self.is_guarded {
+        if self.guarded.is_some() {
             known.view.watch.prolong(GUARDED_FOR);
         }
         let mut draft = Draft::new(self.name, &known.view, self.store.id);
@@ -250,7 +250,9 @@ impl<R: Records, T> Change<'_, R, T> {
             known.view.has_write_under_way = was_under_way || error.is_unclear();
             self.may_have_written |= error.is_unclear();
             self.refusal = Some(error.cause);
-            self.is_guarded |= error.is_guarded;
+            if error.is_guarded {
+                self.guarded = Some(error.clone());
+            }
             // Refused or never sent: a look would fail in the same way.
             self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
         })?;
@@ -277,6 +279,11 @@ impl<R: Records, T> Change<'_, R, T> {
         };
         let is_unknown = self.may_have_written || self.must_look && !self.attempts.is_empty();
         let place = format!("`{}` in {place}", self.name);
+        // The time limit often ends a write that waits for that transaction again.
+        let error = match self.guarded.as_ref().filter(|_| error.cause == Cause::NoAnswer) {
+            Some(refusal) => RequestError::new(error.cause, format!("{refusal}; then {error}")),
+            None => error,
+        };
         if is_unknown && error.cause != Cause::Corrupt {
             error.unknown_at(&place)
         } else {

@@ -274,7 +274,7 @@ impl Pool {
         while attempts.next().await.is_some() {}
     }
 
-    /// A node of Galera may take a login and not serve, so the next one comes first. Any other server shows that at the login.
+    /// A node of Galera may take a login and not serve, so the next one comes first. Elsewhere a failover makes the old primary read-only.
     fn pass_over(&self, server: usize) {
         let (mut state, next) = (self.state.lock(), (server + 1) % self.config.servers.len());
         if state.is_galera && state.server == server && next != server {
