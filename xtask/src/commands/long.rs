@@ -142,7 +142,8 @@ const PARTS: &[Part] = &[
     part("systems-wine-readme", Work::Other(systems::readme_under_wine)),
     part("api-library", Work::Other(|| released::apis_are_kept(|name| name == "cerrojo"))),
     part("api-others", Work::Other(|| released::apis_are_kept(|name| name != "cerrojo"))),
-    part("features", Work::Other(each_feature_alone)),
+    part("features-library", Work::Other(|| each_feature_alone("cerrojo"))),
+    part("features-command", Work::Other(|| each_feature_alone("cerrojo-cli"))),
     part("dependencies", Work::Other(dependencies)),
     part("packages", Work::Other(installs::packages)),
     part("install", Work::Other(installs::from_source)),
@@ -281,21 +282,16 @@ fn lab(store: &str, options: &[&str]) -> Program {
 }
 
 /// Finds code that only another feature makes compile, and a missing feature of a dependency, such as `tokio/net`.
-fn each_feature_alone() -> Outcome {
-    for package in ["cerrojo", "cerrojo-cli"] {
-        let manifest = files::read(&process::root().join(format!("crates/{package}/Cargo.toml")))?;
-        let bare = format!("--locked -p {package} --no-default-features");
-        // The command's tests need all stores.
-        let lint = |features: &str| match package {
-            "cerrojo" => clippy(&format!("{bare} {features}")),
-            _ => process::run(&mut process::cargo(&format!(
-                "clippy {bare} {features} -- -D warnings"
-            ))),
-        };
-        lint("")?;
-        features(&manifest).try_for_each(|feature| lint(&format!("--features {feature}")))?;
-    }
-    Ok(())
+fn each_feature_alone(package: &str) -> Outcome {
+    let manifest = files::read(&process::root().join(format!("crates/{package}/Cargo.toml")))?;
+    let bare = format!("--locked -p {package} --no-default-features");
+    // The command's tests need all stores.
+    let lint = |features: &str| match package {
+        "cerrojo" => clippy(&format!("{bare} {features}")),
+        _ => process::run(&mut process::cargo(&format!("clippy {bare} {features} -- -D warnings"))),
+    };
+    lint("")?;
+    features(&manifest).try_for_each(|feature| lint(&format!("--features {feature}")))
 }
 
 fn features(manifest: &str) -> impl Iterator<Item = &str> {
